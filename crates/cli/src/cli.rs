@@ -54,17 +54,17 @@ use crate::terminal::{help, other_tools};
 
 const EXAMPLES: &str = "\
 Examples:
-  # broker, schema registry, Connect and console, with a sample
+  # start a broker, schema registry, Connect and console with sample data
   klamm dev --sample
-  # only a broker on 127.0.0.1:9092, data in ./klamm-data
+  # start only a broker on 127.0.0.1:9092, with data in ./klamm-data
   klamm start
   # create a topic
   klamm topic create greetings --partitions 3
-  # write a record for each line
+  # produce one record per line
   echo hello | klamm produce greetings
   # read the records
   klamm consume greetings --from-beginning
-  # a command's options and examples, and whether it only plans or acts
+  # show a command's options and examples, and whether it changes anything
   klamm help consume
 
 The flags of Kafka's own tools work too: klamm topic --describe --topic orders";
@@ -75,11 +75,11 @@ static VERSION: LazyLock<String> = LazyLock::new(klamm_broker::version);
 #[derive(Debug, Parser)]
 #[command(name = "klamm", version = VERSION.as_str(), after_help = EXAMPLES, max_term_width = 110)]
 pub(crate) struct Cli {
-    /// Log more to standard error, -vv and -vvv still more; RUST_LOG overrides it.
+    /// Increase log verbosity on standard error (-v, -vv, -vvv); RUST_LOG overrides this
     #[arg(short, long, global = true, action = ArgAction::Count, help_heading = "Every command")]
     pub(crate) verbose: u8,
 
-    /// The cluster and login that klamm profile has stored under this name [env: KLAMM_PROFILE]
+    /// Use the cluster addresses and credentials of this profile; see klamm profile [env: KLAMM_PROFILE]
     #[arg(
         long,
         global = true,

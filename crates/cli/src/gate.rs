@@ -73,12 +73,12 @@ fn profile_for(row: &Row, flag: Option<&str>, changes: bool) -> Result<Option<Pr
         Reach::Cluster(_) => Profile::named(&name).map(Some),
         Reach::Local if flag.is_none() || !changes => Ok(None),
         Reach::Local | Reach::Named(_) if flag.is_some() => Err(Failure::usage(format!(
-            "klamm {path} takes no --profile; klamm help {path} shows its options"
+            "klamm {path} does not accept --profile; klamm help {path} shows its options"
         ))),
         // Its own options may name the profile's cluster, so a read-only profile still holds.
         Reach::Local | Reach::Named(_) => {
             note(&format!(
-                "klamm {path} does not take its addresses from profile {name}"
+                "klamm {path} does not use the addresses of profile {name}"
             ));
             Profile::named(&name).map(Some)
         }

@@ -47,7 +47,7 @@ async fn noting_delay_erased<T>(
     loop {
         tokio::select! {
             result = &mut command => return result,
-            () = tokio::time::sleep(DELAY_NOTED) => line.show(|| "waiting for the cluster; Ctrl-C gives up".to_owned()),
+            () = tokio::time::sleep(DELAY_NOTED) => line.show(|| "waiting for the cluster; Ctrl-C cancels".to_owned()),
         }
     }
 }

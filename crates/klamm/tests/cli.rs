@@ -127,7 +127,10 @@ fn wrong_usage_is_exit_code_2_and_says_what_is_right() {
             "cannot be used with",
         ),
         (&["consume", "t", "--format", "%y"], "unknown token %y"),
-        (&["consume", "t", "--from", "tomorrow"], "no place to begin"),
+        (
+            &["consume", "t", "--from", "tomorrow"],
+            "not a valid start position",
+        ),
         (
             &["consume", "t", "--from", "3", "--from-beginning"],
             "cannot be used with",
@@ -198,7 +201,7 @@ fn wrong_usage_is_exit_code_2_and_says_what_is_right() {
         (&["settings", "retention.mss"], "did you mean retention.ms?"),
         (
             &["log", "dump", "Cargo.toml"],
-            "is no file this command knows",
+            "is not a supported file type",
         ),
     ];
     for (arguments, part) in table {

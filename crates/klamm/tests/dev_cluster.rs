@@ -206,7 +206,7 @@ fn a_throttle_does_not_outlive_its_move() {
         port,
         &["partition", "reassign", "--cancel", "--topic", "killed"],
     );
-    assert_eq!(cancelled, "cancelled the move of killed-0\n");
+    assert_eq!(cancelled, "cancelled the reassignment of killed-0\n");
     assert!(!is_throttled(port, "killed"));
     interrupt(cluster);
 }

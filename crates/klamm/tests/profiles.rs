@@ -123,11 +123,11 @@ fn an_import_keeps_addresses_and_logins_in_a_private_file_and_shows_no_secret() 
         [&json!("kafka:9093"), &json!("https://registry")]
     );
 
-    user.is_refused("klamm profile create staging -b other", 1, "exists already");
+    user.is_refused("klamm profile create staging -b other", 1, "already exists");
     user.is_refused(
         "klamm profile create ../up -b other",
         2,
-        "cannot be a profile's name",
+        "is not a valid profile name",
     );
     user.is_refused(
         "klamm profile alter staging --registry registry:8081",
@@ -184,14 +184,18 @@ fn a_profile_means_one_cluster_and_a_read_only_one_changes_nothing() {
     user.is_refused(
         &format!("klamm topic list --profile one -b {two}"),
         2,
-        "leave one out",
+        "use only one of them",
     );
     user.is_refused(
         &format!("KLAMM_PROFILE=one KLAMM_BOOTSTRAP={two} klamm topic list"),
         2,
         "unset one",
     );
-    user.is_refused("klamm mirror status --profile one", 2, "takes no --profile");
+    user.is_refused(
+        "klamm mirror status --profile one",
+        2,
+        "does not accept --profile",
+    );
 
     let changes = [
         "topic delete first".to_owned(),

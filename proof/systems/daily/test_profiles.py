@@ -96,7 +96,7 @@ class BesideKafka(Case):
     def a_forgotten_login_is_named(self):
         for site in [self.dev, self.staging]:
             for command in ["topic list", "consume orders -e"]:
-                self.assertIn("wants a login by PLAIN", self.sh(f"klamm -b {site.broker} {command}", 1))
+                self.assertIn("requires authentication with PLAIN", self.sh(f"klamm -b {site.broker} {command}", 1))
         wrong_port = self.dev.registry.removeprefix("http://")
         self.assertIn("answers in HTTP", self.sh(f"klamm topic list -b {wrong_port}", 1))
 
@@ -220,7 +220,7 @@ class TwoOnOneMachine(Case):
         *refusals, proxy, schemas, connectors = said.splitlines()
         services = ["schema registry", "schema registry", "Connect worker", "catalog", "Connect worker"]
         starts = [line.partition(", and the default")[0] for line in refusals]
-        self.assertEqual(starts, [f"klamm: no {service} is named for 127.0.0.1:19092" for service in services])
+        self.assertEqual(starts, [f"klamm: no {service} is configured for 127.0.0.1:19092" for service in services])
         self.assertIn("set schema.registry.url", proxy)
         self.assertFalse(json.loads(schemas) or json.loads(connectors))
 
@@ -233,7 +233,7 @@ class TwoOnOneMachine(Case):
             echo '{"id": 1}' | klamm produce orders --schema order.avsc --property linger.ms=1 2>&1 || true
             klamm schema list --json
         """)
-        self.assertRegex(said, r"^klamm: no schema registry is named for 127.0.0.1:9092.*\n\[\]\n$")
+        self.assertRegex(said, r"^klamm: no schema registry is configured for 127.0.0.1:9092.*\n\[\]\n$")
 
     def test_a_default_service_serves_its_own_cluster_on_any_port(self):
         said = self.isolated("""

@@ -159,7 +159,7 @@ class Records(Case):
         self.assertEqual(json.loads(shown("klamm consume events -e --raw")), EVENT)
         self.assertEqual(json.loads(self.sh("klamm consume events -e")), EVENT)
         self.assertIn("waiting for new records", shown("exec klamm consume events", "waiting for", "\x03"))
-        shown("klamm produce typed --create", "Ctrl-D ends", "one\n\x04")
+        shown("klamm produce typed --create", "Ctrl-D to finish", "one\n\x04")
         self.assertEqual(self.sh("klamm consume typed -e"), "one\n")
 
     def schema_files(self):

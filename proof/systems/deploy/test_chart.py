@@ -77,9 +77,9 @@ def test_a_secure_cluster_is_updated_repaired_and_scaled_under_load(cluster):
 
     cluster.klamm("topic", "create", "shrink", "--partitions", 6)
     with Load(client, "shrink"), ThreadPoolExecutor() as beside:
-        assert "holds nothing" not in cluster.klamm("broker", "decommission", 3)
+        assert "has no replicas" not in cluster.klamm("broker", "decommission", 3)
         leaving = beside.submit(cluster.klamm, "broker", "decommission", 3, "--execute")
-        until("an empty broker", lambda: "holds nothing" in cluster.klamm("broker", "decommission", 3))
+        until("an empty broker", lambda: "has no replicas" in cluster.klamm("broker", "decommission", 3))
         cluster.apply(replicas=3, decommissioned=[3])
         leaving.result()
 

@@ -154,7 +154,7 @@ def test_a_tiered_topic_is_verified(terminal, blocks):
     settings = f"klamm.remote.store=folder\nklamm.remote.folder={terminal.folder}/tier\n"
     (terminal.folder / "server.properties").write_text(settings)
     verify = verify.replace("[TOPIC…]", "events")
-    until("a verified segment", lambda: re.search(r"\b[1-9]\d* sound remote segment", terminal.run(verify)), pause=2)
+    until("a verified segment", lambda: re.search(r"\b[1-9]\d* intact remote segment", terminal.run(verify)), pause=2)
     min((terminal.folder / "tier").rglob("*.log")).write_bytes(b"")
     terminal.run(verify, 1)
 

@@ -159,7 +159,7 @@ def decommission(cluster: Cluster, node: int) -> None:
     command = Process(cluster.folder / "decommission.log", cluster.command(f"broker decommission {node} --execute"))
     command.wait_for("stop the process", SECONDS_MAX)
     time.sleep(BALANCER_LOOKS_SECONDS)
-    assert "holds nothing" in cluster.klamm(f"broker decommission {node}"), "the balancer has filled the leaving broker"
+    assert "has no replicas" in cluster.klamm(f"broker decommission {node}"), "the balancer has filled the broker"
     cluster.stop(node)
     assert command.wait(SECONDS_MAX) == 0, command.log()
 

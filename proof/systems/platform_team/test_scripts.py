@@ -328,7 +328,7 @@ class Scripts(Case):
         wrong = [doubled, self.plan("by-java", {}), self.plan("by-java", {"offset": 4.5}), self.folder / "none"]
         wrong += map(self.saved, ["", "{}", {"version": 2, "partitions": []}])
         self.same(1, "delete-records", *(f"delete-records --offset-json-file {plan}" for plan in wrong))
-        self.assertIn("is there twice", self.sh(f"klamm topic delete-records --plan {doubled} --execute", 1))
+        self.assertIn("is listed twice", self.sh(f"klamm topic delete-records --plan {doubled} --execute", 1))
 
     def test_features_and_versions(self):
         self.start(2)

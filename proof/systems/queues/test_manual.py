@@ -64,7 +64,7 @@ class Page(Case):
 
 class Dev(Case):
     def test_a_service_on_the_controllers_port_is_refused_with_the_cause(self):
-        self.assertIn("the controller takes port 19093", self.sh("klamm dev --port 19092 --registry-port 19093", 1))
+        self.assertIn("the controller uses port 19093", self.sh("klamm dev --port 19092 --registry-port 19093", 1))
 
     def test_dev_serves_inboxes_that_appear_and_goes_on_after_a_restart(self):
         dev = self.dev()

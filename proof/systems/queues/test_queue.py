@@ -164,7 +164,7 @@ class Queues(Case):
         self.has(ready=0, running=0, waiting=1, dead=1)
         self.assertIn("has workers", self.sh("klamm queue delete mails --execute", 1))
 
-        self.assertEqual(self.sh("klamm queue retry mails"), "ended the wait of 1 job\n")
+        self.assertEqual(self.sh("klamm queue retry mails"), "released 1 job for immediate retry\n")
         becomes(lambda: received(worker), ["accept-1", "reject-1", "release-1", "release-1"])
         self.has(running=0, waiting=1)
         worker.end()
@@ -174,7 +174,7 @@ class Queues(Case):
         again = read(self.broker, TARGET)[-1]
         self.assertRegex(again.headers.pop("klamm.sent.from"), r"^dlq\.mails/0/0@\d+$")
         self.assertEqual((again.key, again.value, again.headers), ("key", "reject-1", {"trace": "7"}))
-        self.assertEqual(self.sh("klamm queue retry mails"), "ended the wait of 1 job\n")
+        self.assertEqual(self.sh("klamm queue retry mails"), "released 1 job for immediate retry\n")
         self.has(ready=2, waiting=0)
 
     def test_no_finished_job_runs_again_through_a_restore_a_migration_and_more_partitions(self):

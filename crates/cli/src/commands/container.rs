@@ -24,7 +24,7 @@ Examples:
   # one node for clients on localhost:9092, data in /var/lib/kafka/data
   klamm container start
   KAFKA_NUM_PARTITIONS=3 klamm container start
-  # with the topics and first records of a file
+  # with the topics and initial records from a definitions file
   KLAMM_APPLY=/etc/klamm/stack.yaml klamm container start
 
 It reads the variables and mounted files of apache/kafka, bitnami/kafka and
@@ -40,15 +40,15 @@ pub(crate) enum ContainerCommand {
     /// Exit with 0 if this container's node is ready; needs no credentials
     #[command(after_help = "Examples:\n  klamm container health")]
     Health,
-    /// Print the paths of Kafka's scripts that this binary acts as when it is called by their names
+    /// Print the paths of the Kafka scripts that this binary can stand in for when invoked by their names
     #[command(after_help = "Examples:\n  klamm container links")]
     Links,
-    /// Run the node of a pod that Strimzi's operator has made
+    /// Run the node in a pod created by the Strimzi operator
     #[command(after_help = "Examples:\n  klamm container strimzi")]
     Strimzi,
 }
 
-/// Run a node from KAFKA_* variables; the first start formats its data folders
+/// Run a node configured by KAFKA_* variables; its log directories are formatted on first startup
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Start {
@@ -60,26 +60,26 @@ pub(crate) struct Start {
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 
-    /// The first voters of a new cluster, as klamm format takes them
+    /// The initial voters of a new cluster, in the same format as for klamm format
     #[arg(long, value_name = "ID@HOST:PORT:DIRECTORY,…", value_delimiter = ',')]
     initial_controllers: Vec<InitialController>,
 
-    /// A SCRAM user that a new cluster begins with, as klamm format takes it; @FILE reads one from each line
+    /// An initial SCRAM user for a new cluster, as for klamm format; @FILE reads one user per line
     #[arg(long, value_name = "USER")]
     add_scram: Vec<String>,
 
     #[command(flatten)]
     setup: SetupOptions,
 
-    /// Turn faults on demand on, with their API at this address; only for tests
+    /// Enable fault injection, with its API at this address; for tests only
     #[arg(long, value_name = "HOST:PORT", env = "KLAMM_FAULTS_LISTENER")]
     faults: Option<String>,
 
-    /// The folder below which the images' paths are looked for
+    /// The root directory under which the images' paths are resolved
     #[arg(long, hide = true, default_value = "/")]
     root: PathBuf,
 
-    /// Take only this step of Confluent's start script
+    /// Run only this step of Confluent's startup script
     #[arg(long, hide = true)]
     step: Option<Step>,
 }

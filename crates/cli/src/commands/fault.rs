@@ -24,8 +24,8 @@ Examples:
   klamm fault rebalance billing
   klamm fault list
 
-Faults are off unless the broker was started with them, as by
-klamm dev --faults or klamm cluster test --faults. See `klamm manual faults`.";
+Fault injection must be enabled when the broker starts, for example with klamm
+dev --faults or klamm cluster test --faults. See `klamm manual faults`.";
 
 pub(crate) const DEFAULT_PORT: u16 = 8089;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(660);
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 
-/// Make a test broker fail: errors, delays, rebalances, lost nodes
+/// Inject errors, delays, rebalances and outages into a test broker
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct FaultCommand {
@@ -43,31 +43,31 @@ pub(crate) struct FaultCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Answer the next requests with an error, without carrying them out
+    /// Return an error for the next requests, without processing them
     #[command(
         after_help = "Examples:\n  klamm fault error REBALANCE_IN_PROGRESS --request OffsetCommit"
     )]
     Error {
-        /// Kafka's name of the error
+        /// The Kafka error name
         error: String,
         #[command(flatten)]
         requests: Requests,
     },
-    /// Carry the next requests out, and answer late
+    /// Process the next requests, but delay their responses
     #[command(after_help = "Examples:\n  klamm fault delay 5s --request Produce --topic orders")]
     Delay {
-        /// How much later
+        /// How long to delay each response
         #[arg(value_name = "DURATION", value_parser = duration)]
         delay: Duration,
         #[command(flatten)]
         requests: Requests,
     },
-    /// Append the next records, and lose their acknowledgement
+    /// Append the next records, but drop their acknowledgement
     #[command(
         after_help = "Examples:\n  klamm fault lose-response --topic orders\n  klamm fault lose-response --request EndTxn"
     )]
     LoseResponse(Requests),
-    /// Close the connection of the next requests, without carrying them out
+    /// Close the connection on the next requests, without processing them
     #[command(
         after_help = "Examples:\n  klamm fault disconnect --request Fetch --client-id billing"
     )]
@@ -75,7 +75,7 @@ enum Action {
     /// List the injected faults, and how often each was hit
     #[command(after_help = "Examples:\n  klamm fault list")]
     List(Api),
-    /// Wait until a fault has hit all its requests, or fail
+    /// Wait until a fault has been triggered by all of its requests; fail on timeout
     #[command(after_help = "Examples:\n  klamm fault wait 1 --timeout 10s")]
     Wait {
         /// The fault's number
@@ -97,16 +97,16 @@ enum Action {
         #[command(flatten)]
         api: Api,
     },
-    /// Cut the open connections of clients
+    /// Close open client connections
     #[command(after_help = "Examples:\n  klamm fault cut-connections --client-id shop")]
     CutConnections {
-        /// Only those of this client.id
+        /// Only connections with this client.id
         #[arg(long, value_name = "ID")]
         client_id: Option<String>,
         #[command(flatten)]
         api: Api,
     },
-    /// Make a group's members lose their partitions and join again
+    /// Force a group's members to lose their partitions and rejoin
     #[command(after_help = "Examples:\n  klamm fault rebalance billing")]
     Rebalance {
         /// The group
@@ -117,7 +117,7 @@ enum Action {
         #[command(flatten)]
         api: Api,
     },
-    /// Give a partition another leader
+    /// Move a partition's leadership to another node
     #[command(after_help = "Examples:\n  klamm fault move-leader orders 0 --to 2")]
     MoveLeader {
         /// The topic
@@ -133,7 +133,7 @@ enum Action {
     /// Fence a transactional producer, and abort its transaction
     #[command(after_help = "Examples:\n  klamm fault fence-producer shop-1")]
     FenceProducer {
-        /// Its transactional.id
+        /// The producer's transactional.id
         transactional_id: String,
         #[command(flatten)]
         api: Api,
@@ -153,7 +153,7 @@ struct Requests {
     #[arg(long, value_name = "KIND")]
     request: Option<String>,
 
-    /// Only requests that name this topic
+    /// Only requests for this topic
     #[arg(long)]
     topic: Option<String>,
 
@@ -161,11 +161,11 @@ struct Requests {
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
 
-    /// How many requests it hits
+    /// The number of requests to affect
     #[arg(long, value_name = "N", default_value_t = 1)]
     times: u32,
 
-    /// How many such requests pass first
+    /// The number of matching requests to let through first
     #[arg(long, value_name = "N", default_value_t = 0)]
     skip: u32,
 
@@ -184,7 +184,7 @@ struct OfNode {
 
 #[derive(Args, Debug)]
 struct Api {
-    /// The API of faults
+    /// The URL of the fault injection API
     #[arg(long, env = "KLAMM_FAULTS_URL", default_value_t = format!("http://127.0.0.1:{DEFAULT_PORT}"))]
     url: String,
 
@@ -356,7 +356,8 @@ impl Api {
             obeys_proxies: false,
             keeps_connections: false,
         });
-        let absent = || format!("no API of faults is at {base}; start the broker with --faults");
+        let absent =
+            || format!("no fault injection API found at {base}; start the broker with --faults");
         let answer = requester.send(request).await.context(absent)?;
         let body: Value = serde_json::from_slice(&answer.body).context(absent)?;
 

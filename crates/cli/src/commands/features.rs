@@ -17,17 +17,17 @@ use crate::terminal::question::Consent;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-The controller checks a planned change. A raised level may not be lowered again,
-and keeps older versions out of the cluster.
+The controller validates each planned change. An upgrade may be irreversible,
+and prevents older versions from joining the cluster.
 
 Examples:
   klamm features describe
-  # all but kraft.version, as far as every broker supports them
+  # all features except kraft.version, to the highest level all brokers support
   klamm features upgrade --execute
   klamm features upgrade kraft.version=1 metadata.version=4.3 --execute
   klamm features downgrade share.version=0 --execute";
 
-/// Show, raise and lower the cluster's feature levels
+/// Show, upgrade and downgrade the cluster's feature levels
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
 pub(crate) struct Features {
@@ -43,10 +43,10 @@ enum Command {
     /// Show each feature's level, and the highest that all brokers support
     #[command(after_help = EXAMPLES)]
     Describe(Describe),
-    /// Raise these levels, or all but kraft.version as far as every broker supports them
+    /// Upgrade these features, or all except kraft.version to the highest level that every broker supports
     #[command(after_help = EXAMPLES)]
     Upgrade(Change),
-    /// Lower these levels, if no metadata is lost by that
+    /// Downgrade these features, if no metadata would be lost
     #[command(after_help = EXAMPLES)]
     Downgrade(Change),
 }
@@ -63,11 +63,11 @@ struct Describe {
 
 #[derive(Args, Debug)]
 struct Change {
-    /// A feature and its new level; metadata.version also takes a release, such as 4.3
+    /// A feature and its new level; metadata.version also accepts a release, such as 4.3
     #[arg(value_name = "NAME=LEVEL", value_parser = key_value)]
     levels: Vec<(String, String)>,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -129,7 +129,9 @@ impl Describe {
 impl Change {
     async fn run(&self, direction: FeatureUpgrade) -> Result<(), Failure> {
         if self.levels.is_empty() && direction != FeatureUpgrade::Upgrade {
-            return Err(Failure::usage("name the features to lower, as NAME=LEVEL"));
+            return Err(Failure::usage(
+                "specify the features to downgrade, as NAME=LEVEL",
+            ));
         }
 
         let admin = self.connection.admin()?;
@@ -137,7 +139,7 @@ impl Change {
         let levels = self.wanted(&present)?;
         let mut output = Output::stdout();
         if levels.is_empty() {
-            output.line("there is no level to change")?;
+            output.line("no feature level needs to change")?;
             return output.flush();
         }
 
@@ -153,9 +155,8 @@ impl Change {
         output.flush()?;
 
         if self.execute {
-            self.consent.confirm(|| {
-                "A change of a feature level may be impossible to take back.".to_owned()
-            })?;
+            self.consent
+                .confirm(|| "Changing a feature level may be irreversible.".to_owned())?;
             features::change(&admin, &levels, direction, /* validate_only */ false).await?;
         }
         output.line(if self.execute {
@@ -184,7 +185,9 @@ impl Change {
             let level = text.parse().ok().or(release.map(MetadataVersion::level));
             levels.insert(
                 name.clone(),
-                level.ok_or_else(|| Failure::usage(format!("{text} is no level of {name}")))?,
+                level.ok_or_else(|| {
+                    Failure::usage(format!("{text} is not a valid level for {name}"))
+                })?,
             );
         }
 

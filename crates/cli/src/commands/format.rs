@@ -21,16 +21,17 @@ Examples:
   klamm format --config server.properties --standalone
   klamm format --config server.properties --cluster-id $ID \\
       --initial-controllers 1@a:9093:$DIR1,2@b:9093:$DIR2,3@c:9093:$DIR3
-  # a node that joins
+  # a node that joins an existing cluster
   klamm format --config server.properties --cluster-id $ID \\
       --no-initial-controllers
 
-Format every node of a cluster with the same cluster id, and the same initial
-controllers: klamm random-uuid makes ids. With controller.quorum.voters in the
-file none of the three options is needed. A node that is a cluster of its own
-needs none of this: klamm start formats its folders, with a file or without.";
+Format every node of a cluster with the same cluster id and the same initial
+controllers; klamm random-uuid generates ids. If the file sets
+controller.quorum.voters, none of the three quorum options is needed. A
+single-node cluster needs no formatting: klamm start formats its log
+directories, with or without a configuration file.";
 
-/// Format a node's data folders for a cluster
+/// Format a node's log directories for a cluster
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Format {
@@ -42,7 +43,7 @@ pub(crate) struct Format {
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 
-    /// The cluster's id; a new one where the node stands alone
+    /// The cluster id; generated if the node is standalone
     #[arg(
         short = 't',
         long,
@@ -51,11 +52,11 @@ pub(crate) struct Format {
     )]
     cluster_id: Option<String>,
 
-    /// This controller is the quorum's only voter; others can be added later
+    /// Make this controller the quorum's only voter; others can be added later
     #[arg(short, long)]
     standalone: bool,
 
-    /// The quorum's first voters: node id, controller address and directory id of each
+    /// The quorum's initial voters, each with its node id, controller address and directory id
     #[arg(
         short = 'I',
         long,
@@ -65,24 +66,23 @@ pub(crate) struct Format {
     )]
     initial_controllers: Vec<InitialController>,
 
-    /// No voters: the node finds them by controller.quorum.bootstrap.servers
+    /// Format without voters; the node discovers them through controller.quorum.bootstrap.servers
     #[arg(short = 'N', long, conflicts_with_all = ["standalone", "initial_controllers"])]
     no_initial_controllers: bool,
 
-    /// The release whose features the cluster begins with, as 4.4 or 4.4-IV2 [default: the latest]
+    /// The release that determines the initial feature levels, such as 4.4 or 4.4-IV2 [default: the latest]
     #[arg(short, long, value_name = "VERSION")]
     release_version: Option<String>,
 
-    /// The level of a feature, as kraft.version=1; may be repeated
+    /// The level of a feature, such as kraft.version=1; may be repeated
     #[arg(short, long, value_name = "NAME=LEVEL", value_parser = feature_level)]
     feature: Vec<(String, i16)>,
 
-    /// A SCRAM user that the cluster begins with, as 'SCRAM-SHA-256=[name=admin,password=secret]'; @FILE
-    /// reads one from each line
+    /// An initial SCRAM user, such as 'SCRAM-SHA-256=[name=admin,password=secret]'; @FILE reads one user per line
     #[arg(short = 'S', long, value_name = "USER")]
     add_scram: Vec<String>,
 
-    /// Leave folders that are formatted as they are
+    /// Skip directories that are already formatted
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
 
@@ -174,13 +174,13 @@ fn feature_level(text: &str) -> Result<(String, i16), String> {
     let level = level.parse().ok().filter(|level| *level >= 0);
     level
         .map(|level| (name, level))
-        .ok_or_else(|| "expected a feature and its level, as kraft.version=1".to_owned())
+        .ok_or_else(|| "expected a feature and its level, such as kraft.version=1".to_owned())
 }
 
 fn line_of(cluster_id: &str, directory: &FormattedDirectory) -> String {
     let path = directory.path.display();
     if directory.was_formatted {
-        format!("{path} is formatted already, and was left as it is")
+        format!("{path} is already formatted, and was left unchanged")
     } else {
         format!(
             "formatted {path} as directory {} of cluster {cluster_id}, metadata version {}",

@@ -19,7 +19,7 @@ Examples:
   klamm quota set --default-ip connection_creation_rate=100
   klamm quota delete --user alice
 
-Rates count for each second and each broker.";
+Rates are per second and per broker.";
 
 /// Set, list and delete quotas of users, client ids and addresses
 #[derive(Debug, Subcommand)]
@@ -58,7 +58,7 @@ pub(crate) struct Set {
     connection: Connection,
 }
 
-/// List quotas: all, or those that name a user, client id or address
+/// List all quotas, or those of a user, client id or IP address
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm quota list --user alice")]
 pub(crate) struct List {
@@ -98,7 +98,7 @@ struct Entity {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
 
-    /// Each user without a quota of its own
+    /// The default for users without their own quota
     #[arg(long, conflicts_with = "user")]
     default_user: bool,
 
@@ -106,7 +106,7 @@ struct Entity {
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
 
-    /// Each client id without a quota of its own
+    /// The default for client ids without their own quota
     #[arg(long, conflicts_with = "client_id")]
     default_client_id: bool,
 
@@ -114,7 +114,7 @@ struct Entity {
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<String>,
 
-    /// Each IP address without a quota of its own
+    /// The default for IP addresses without their own quota
     #[arg(long, conflicts_with = "ip")]
     default_ip: bool,
 }
@@ -142,7 +142,7 @@ impl Entity {
         let named = Some(self.named()).filter(|entity| *entity != QuotaEntity::default());
         named.ok_or_else(|| {
             Failure::usage(
-                "say whose quota it is: --user, --client-id, --ip, or a --default-… option",
+                "specify the quota's entity with --user, --client-id, --ip, or a --default-… option",
             )
         })
     }
@@ -218,7 +218,7 @@ impl Delete {
 
         if self.dry_run {
             let names = listed(changes.iter().map(|(name, _)| name));
-            return end_dry_run(&format!("These quotas of {entity} are deleted:{names}"));
+            return end_dry_run(&format!("These quotas of {entity} will be deleted:{names}"));
         }
         admin.alter_client_quotas(&entity, &changes).await?;
         for (name, _) in &changes {

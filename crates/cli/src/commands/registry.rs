@@ -19,14 +19,14 @@ const EXAMPLES: &str = "\
 Examples:
   # on 127.0.0.1:8081, for the broker on 127.0.0.1:9092
   klamm registry
-  # the file of Confluent's registry, as it is
+  # use an existing Confluent Schema Registry configuration
   klamm registry --config schema-registry.properties
   klamm registry --set schema.compatibility.level=full_transitive
-  # inside the broker instead
+  # run it inside the broker instead
   klamm start --set klamm.registry.listener=127.0.0.1:8081
 
-Without klamm.authorization=acls or authentication.method=BASIC, everyone who
-reaches the port can change schemas.";
+Without klamm.authorization=acls or authentication.method=BASIC, anyone who can
+reach the port can change schemas.";
 
 /// Run a schema registry with Confluent's REST API
 #[derive(Args, Debug)]
@@ -77,8 +77,8 @@ impl Registry {
 
 #[derive(Args, Debug)]
 pub(crate) struct RegistryAddress {
-    /// The schema registry; several nodes are separated by commas [env: KLAMM_REGISTRY]
-    /// [default: the profile's, or http://127.0.0.1:8081]
+    /// The schema registry's URL, or several separated by commas [env: KLAMM_REGISTRY] [default: the profile's, or
+    /// http://127.0.0.1:8081]
     #[arg(long, value_name = "URL")]
     #[allow(rustdoc::bare_urls, reason = "a help text")]
     registry: Option<String>,

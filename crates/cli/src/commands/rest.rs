@@ -15,14 +15,14 @@ const EXAMPLES: &str = "\
 Examples:
   # on 127.0.0.1:8082, for the broker on 127.0.0.1:9092
   klamm rest
-  # callers log in with their own passwords or tokens
+  # clients authenticate with their own passwords or tokens
   klamm rest -b broker:9093 --set client.security.protocol=SASL_SSL
   klamm rest --config kafka-rest.properties
-  # inside the broker instead
+  # run it inside the broker instead
   klamm start --set klamm.rest.listener=127.0.0.1:8082
 
-If the cluster asks for no login, everyone who reaches the port can read and
-write records.";
+If the cluster does not require authentication, anyone who can reach the port
+can read and write records.";
 
 /// Run an HTTP proxy for records, with Confluent's REST API
 #[derive(Args, Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Rest {
     #[arg(short, long, value_name = "HOST:PORT")]
     listen: Option<String>,
 
-    /// The brokers [env: KLAMM_BOOTSTRAP] [default: 127.0.0.1:9092]
+    /// Bootstrap servers [env: KLAMM_BOOTSTRAP] [default: 127.0.0.1:9092]
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
 }

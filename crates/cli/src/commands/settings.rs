@@ -35,7 +35,7 @@ pub(crate) struct Settings {
     #[arg(short, long, conflicts_with = "names")]
     group: bool,
 
-    /// Only settings that have this in their name or description
+    /// Only settings whose name or description contains this text
     #[arg(long, value_name = "TEXT", conflicts_with = "names")]
     grep: Option<String>,
 
@@ -176,12 +176,15 @@ fn full_text(scope: Scope, setting: &Setting) -> String {
         } else {
             format!(" times {factor}")
         };
-        line("else", &format!("{name}{times}, where this is not set"));
+        line(
+            "else",
+            &format!("{name}{times}, if this setting is not set"),
+        );
     }
     if let Some(name) = setting.broker_name {
         line(
             "broker",
-            &format!("{name}, for all that have no value of their own"),
+            &format!("{name}, the default if this setting is not overridden"),
         );
     }
     line("in Klamm", status_text(setting.status));
@@ -228,8 +231,8 @@ fn scope_text(scope: Scope) -> &'static str {
 fn mode_text(mode: Mode) -> &'static str {
     match mode {
         Mode::ReadOnly => "on restart",
-        Mode::PerBroker => "any time, for each broker",
-        Mode::ClusterWide => "any time, for brokers or cluster",
+        Mode::PerBroker => "any time, per broker",
+        Mode::ClusterWide => "any time, per broker or cluster-wide",
         Mode::PerResource => "any time",
     }
 }

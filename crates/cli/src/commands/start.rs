@@ -17,15 +17,15 @@ Examples:
   # on 127.0.0.1:9092, data in ./klamm-data
   klamm start
   klamm start --data /var/lib/klamm --listen 192.168.1.7:9092
-  # a Kafka broker's file, as it is
+  # use an existing Kafka broker configuration
   klamm start --config server.properties
   klamm start --set num.partitions=3 --set log.retention.hours=24
 
---set overrides --data, and both override the file. The first start of a node
-that is a cluster of its own formats its data folder; the nodes of a larger
-cluster are formatted with klamm format. Ctrl-C or SIGTERM stops a node that is
-alone within a second. SIGHUP reloads certificates.
-All settings: klamm settings";
+--set overrides --data, and both override the file. A single-node cluster
+formats its log directory on first startup; format the nodes of a larger
+cluster with klamm format. Ctrl-C or SIGTERM stops a single-node cluster within
+a second. SIGHUP reloads certificates. To list all settings, run klamm
+settings.";
 
 /// Run a node: broker, controller, or both
 #[derive(Args, Debug)]
@@ -39,20 +39,19 @@ pub(crate) struct Start {
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 
-    /// The folder for all data (log.dirs) [default: that of the settings, or ./klamm-data]
+    /// The directory for all data (log.dirs) [default: from the settings, or ./klamm-data]
     #[arg(short, long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// The address to serve clients on [default: that of the settings, or 127.0.0.1:9092]
+    /// The address to serve clients on [default: from the settings, or 127.0.0.1:9092]
     #[arg(short, long, value_name = "HOST:PORT")]
     listen: Option<String>,
 
-    /// Read KAFKA_* variables and CLUSTER_ID as Kafka's images do, and format new data folders
+    /// Read KAFKA_* variables and CLUSTER_ID as Kafka's images do, and format new log directories
     #[arg(long)]
     from_env: bool,
 
-    /// Stop as soon as standard input is closed, which it is when the process that holds its other end has
-    /// ended
+    /// Stop when standard input is closed, for example because the parent process has exited
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }

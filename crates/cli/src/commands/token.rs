@@ -20,7 +20,7 @@ Examples:
   klamm token renew $ID
   klamm token expire $ID
 
-A token logs in as its owner by SCRAM. Every node needs the same
+A token authenticates as its owner through SCRAM. Every node must have the same
 delegation.token.secret.key.";
 
 /// Create, list, renew and expire delegation tokens
@@ -46,11 +46,11 @@ impl TokenCommand {
     }
 }
 
-/// Create a token, and print the client setting that logs in with it
+/// Create a token, and print the client setting that authenticates with it
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm token create --max-life 12h >> job.properties")]
 pub(crate) struct Create {
-    /// The user that it logs in as [default: your own]
+    /// The token's owner [default: the current user]
     #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
     owner: Option<Principal>,
 
@@ -58,7 +58,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
     renewer: Vec<Principal>,
 
-    /// Its longest life, renewals included, as 12h [default: the cluster's limit]
+    /// The maximum lifetime including renewals, such as 12h [default: the cluster's limit]
     #[arg(long, value_name = "DURATION", value_parser = period_ms)]
     max_life: Option<i64>,
 
@@ -90,7 +90,7 @@ pub(crate) struct Renew {
     #[arg(allow_hyphen_values = true)]
     id: String,
 
-    /// For how long, as 1h [default and limit: delegation.token.expiry.time.ms]
+    /// The renewal period, such as 1h [default and limit: delegation.token.expiry.time.ms]
     #[arg(long = "for", value_name = "DURATION", value_parser = period_ms)]
     period: Option<i64>,
 
@@ -106,7 +106,7 @@ pub(crate) struct Expire {
     #[arg(allow_hyphen_values = true)]
     id: String,
 
-    /// After this time, as 10m [default: at once]
+    /// Expire it after this duration, such as 10m [default: immediately]
     #[arg(long = "in", value_name = "DURATION", value_parser = period_ms)]
     period: Option<i64>,
 

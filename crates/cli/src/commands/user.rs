@@ -24,7 +24,7 @@ Examples:
   klamm user create bob --replace              # a new password
   klamm user delete bob
 
-A new user has no rights: klamm acl add gives them.";
+A new user has no permissions; grant them with klamm acl add.";
 
 /// Create, list and delete SCRAM users
 #[derive(Debug, Subcommand)]
@@ -71,11 +71,11 @@ pub(crate) struct Create {
     #[arg(long, value_parser = mechanism)]
     mechanism: Option<ScramMechanism>,
 
-    /// How often the password is hashed, up to 16384
+    /// The number of SCRAM hash iterations, up to 16384
     #[arg(long, value_name = "N", default_value_t = ITERATIONS_MIN)]
     iterations: u32,
 
-    /// Replace the password of a user that exists
+    /// Replace the password if the user already exists
     #[arg(long)]
     replace: bool,
 
@@ -102,18 +102,18 @@ pub(crate) struct List {
     connection: Connection,
 }
 
-/// Delete a user; its ACLs, tokens and open connections stay
+/// Delete a user; its ACLs, tokens and open connections are not affected
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm user delete bob")]
 pub(crate) struct Delete {
     /// The user's name
     name: String,
 
-    /// Only its password for this mechanism
+    /// Delete only the credential for this mechanism
     #[arg(long, value_parser = mechanism)]
     mechanism: Option<ScramMechanism>,
 
-    /// Delete it even if the brokers log in to each other with it
+    /// Delete the user even if the brokers use it to authenticate to each other
     #[arg(long)]
     force: bool,
 
@@ -144,16 +144,16 @@ impl Create {
             .is_empty();
         if exists && !self.replace {
             return Err(Failure::new(format!(
-                "user {name} exists already; --replace gives it a new password"
+                "user {name} already exists; use --replace to set a new password"
             )));
         }
         // A dry run ends in `confirm` or else in `announce`, which does nothing in a real run.
         if exists {
             self.caution
-                .confirm(|| format!("The present password of user {name} stops working."))?;
+                .confirm(|| format!("The current password of user {name} will stop working."))?;
         }
         self.caution
-            .announce(|| format!("User {name} is created."))?;
+            .announce(|| format!("User {name} will be created."))?;
 
         for &mechanism in self
             .mechanism
@@ -227,7 +227,7 @@ impl Delete {
         }
 
         self.caution
-            .confirm(|| format!("The password of user {name} is deleted."))?;
+            .confirm(|| format!("The password of user {name} will be deleted."))?;
         for mechanism in mechanisms {
             admin.delete_user_scram_credential(name, mechanism).await?;
             output.line(format!("deleted {name} for {}", mechanism.mechanism_name()))?;
@@ -276,8 +276,8 @@ pub(crate) fn read_password(path: &Path) -> Result<String, Failure> {
 
 fn user_name(text: &str) -> Result<String, &'static str> {
     match text {
-        _ if text.starts_with("User:") => Err("write the name without User:"),
-        _ if !text.is_ascii() => Err("SCRAM logs in only names in ASCII"),
+        _ if text.starts_with("User:") => Err("specify the name without the User: prefix"),
+        _ if !text.is_ascii() => Err("SCRAM supports only ASCII user names"),
         _ => Ok(text.to_owned()),
     }
 }

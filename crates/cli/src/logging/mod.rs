@@ -63,7 +63,7 @@ pub(crate) fn start(verbose: u8) {
     SET_FILTER.get_or_init(|| {
         Box::new(move |directives| {
             if let Err(error) = filter.reload(with_notices(EnvFilter::new(directives))) {
-                tracing::error!(target: "klamm::logging", "the level of the log does not change: {error}");
+                tracing::error!(target: "klamm::logging", "cannot change the log level: {error}");
             }
         })
     });

@@ -18,14 +18,14 @@ impl From<Error> for Failure {
                 return Failure::new(refused.collect::<Vec<_>>().join("; "));
             }
             Error::NoSuchBroker(_) => "; klamm cluster describe shows the brokers",
-            Error::BalancesItself => "; the log of the active controller shows its moves",
+            Error::BalancesItself => "; the log of the active controller shows its reassignments",
             Error::BalanceOutdated(_) | Error::BalanceStalled(_) => {
                 "; run the command again for a new plan"
             }
-            Error::NothingToShift(_) => "; leave it out with --topic, or use another target",
-            Error::PartOfTopic(_) => "; name the topic without partitions",
+            Error::NothingToShift(_) => "; exclude it with --topic, or use another target",
+            Error::PartOfTopic(_) => "; specify the topic without partitions",
             Error::Stopped { .. } => {
-                "; klamm partition reassign --status shows it, --cancel takes it back"
+                "; klamm partition reassign --status shows it, and --cancel reverts it"
             }
             _ => "",
         };
@@ -52,15 +52,16 @@ impl From<RequestError> for Failure {
             }
             RequestError::Connect(ConnectError::Closed { .. })
             | RequestError::Disconnected { .. } => Failure::new(format!(
-                "{error}; check that security.protocol in --command-config is the listener's. A \
-                     broker that is sick or cut off closes connections too"
+                "{error}; check that security.protocol in --command-config matches the listener's. A \
+                 degraded or partitioned broker also closes connections"
             )),
             // Only the cluster's own answer gives an address a broker's id.
             RequestError::Connect(
                 ConnectError::Dial { ref broker, .. } | ConnectError::TimedOut { ref broker, .. },
             ) if broker.id.is_some() => Failure::new(format!(
-                "{error}; the cluster itself names this address, so if that broker runs, its \
-                     advertised.listeners must name one that this machine can reach, and it must be below max.connections"
+                "{error}; the cluster advertises this address. If that broker is running, check that its \
+                 advertised.listeners is reachable from this machine, and that it has not reached \
+                 max.connections"
             )),
             // The look-up of the name or the credentials have failed, and the error says which.
             RequestError::Connect(ConnectError::Dial { ref source, .. })
@@ -70,7 +71,8 @@ impl From<RequestError> for Failure {
             }
             RequestError::Connect(ConnectError::Dial { .. } | ConnectError::TimedOut { .. }) => {
                 Failure::new(format!(
-                    "{error}; is a broker running there? klamm start runs one, --bootstrap-server names another"
+                    "{error}; is a broker running there? Start one with klamm start, or specify another \
+                     with --bootstrap-server"
                 ))
             }
             _ => Failure::new(error.to_string()),
@@ -86,7 +88,7 @@ pub(super) fn for_other_protocol(line: &str) -> Option<String> {
     let size = i32::from_be_bytes(*b"HTTP").to_string();
     reason.contains(&size).then(|| {
         format!(
-            "{address} answers in HTTP, as a console, a registry or a Connect worker does; \
+            "{address} answers in HTTP, like a console, a registry or a Connect worker; \
              --bootstrap-server needs a broker's port, which is usually 9092"
         )
     })
@@ -97,11 +99,11 @@ pub(crate) fn explain(refusal: &Refusal) -> String {
     match (advice(refusal.code), refusal.code) {
         (Some(advice), _) => advice.to_owned(),
         (None, ErrorCode::INVALID_TOPIC_EXCEPTION) if refusal.message.is_none() => {
-            format!("{refusal}: a topic's name has up to 249 letters, digits, '.', '_' and '-'")
+            format!("{refusal}: a topic name can have up to 249 letters, digits, '.', '_' and '-'")
         }
         (None, ErrorCode::COORDINATOR_NOT_AVAILABLE) => format!(
-            "{refusal}; groups need the topic __consumer_offsets, and that as many brokers as \
-             offsets.topic.replication.factor in the brokers' files says, which is 3 if they do not set it"
+            "{refusal}; groups need the topic __consumer_offsets, which requires at least \
+             offsets.topic.replication.factor brokers (3 unless set in the brokers' configuration)"
         ),
         (None, _) if refusal.message.as_deref().is_some_and(rights::is_named) => {
             refusal.to_string()
@@ -134,22 +136,22 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
             Some("there is no such topic or partition; klamm topic list shows the topics")
         }
         ErrorCode::TOPIC_ALREADY_EXISTS => {
-            Some("it exists already; --if-not-exists makes that no error")
+            Some("it already exists; use --if-not-exists to ignore this")
         }
         ErrorCode::GROUP_ID_NOT_FOUND => {
-            Some("there is no such group; klamm group list shows those there are")
+            Some("there is no such group; klamm group list shows the groups")
         }
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => Some(
             "the group has members; stop its consumers first (klamm group describe --members shows them)",
         ),
         ErrorCode::THROTTLING_QUOTA_EXCEEDED => {
-            Some("your controller_mutation_rate is used up; try again later")
+            Some("your controller_mutation_rate quota is exceeded; try again later")
         }
         ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => {
             Some("tokens are disabled; set delegation.token.secret.key on every node")
         }
         ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => {
-            Some("log in with a password or a certificate, not anonymously or with a token")
+            Some("authenticate with a password or a certificate, not anonymously or with a token")
         }
         ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => {
             Some("only its owner and its renewers may change it")

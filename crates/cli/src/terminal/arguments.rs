@@ -8,7 +8,7 @@ pub(crate) fn principal(text: &str) -> Result<Principal, String> {
     let is_misspelt =
         principal.kind.eq_ignore_ascii_case(Principal::USER) && *principal.kind != *Principal::USER;
     if principal.name.is_empty() || is_misspelt {
-        Err("expected a principal, as User:alice".to_owned())
+        Err("expected a principal, such as User:alice".to_owned())
     } else {
         Ok(principal)
     }
@@ -74,7 +74,7 @@ fn partition_range(text: &str) -> Result<std::ops::RangeInclusive<i32>, String> 
     match (number(first), number(last)) {
         (Some(first), Some(last)) if first <= last => Ok(first..=last),
         _ => Err(format!(
-            "'{text}' is no partition: expected numbers and ranges, as 0,2-4"
+            "'{text}' is not a valid partition: expected numbers and ranges, such as 0,2-4"
         )),
     }
 }

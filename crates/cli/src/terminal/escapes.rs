@@ -13,7 +13,8 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
 
         let (escaped, length) = escape(rest).ok_or_else(|| {
             format!(
-                "unknown escape in '{text}': known are \\n \\r \\t \\0 \\\\ and \\xHH with two hex digits"
+                "unknown escape in '{text}': valid escapes are \\n \\r \\t \\0 \\\\ and \\xHH with two \
+                 hex digits"
             )
         })?;
         bytes.push(escaped);

@@ -38,8 +38,8 @@ const COMMANDS: &[(&str, &str)] = &[
 /// The command, or nothing for any; an option of kcat or rpk; and what to type instead.
 #[rustfmt::skip]
 const OPTIONS: &[(&str, &str, &str)] = &[
-    ("consume", "-t", "the topic without an option: klamm consume TOPIC"),
-    ("produce", "-t", "the topic without an option: klamm produce TOPIC"),
+    ("consume", "-t", "a positional topic name: klamm consume TOPIC"),
+    ("produce", "-t", "a positional topic name: klamm produce TOPIC"),
     ("consume", "-c", "--max-count N"),
     ("consume", "--num", "--max-count N"),
     ("consume", "-G", "--group NAME"),
@@ -48,7 +48,7 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("consume", "--use-schema-registry", "--decode"),
     ("consume", "--regex", "a topic name that begins with ^"),
     ("consume", "-q", "no option, since only records go to standard output"),
-    ("produce", "-l", "the file without an option: klamm produce TOPIC FILE"),
+    ("produce", "-l", "a positional file name: klamm produce TOPIC FILE"),
     ("produce", "--tombstone", "--null-marker ''"),
     ("topic", "--replicas", "--replication-factor N"),
     ("topic", "--topic-config", "--config NAME=VALUE"),

@@ -16,7 +16,7 @@ pub(crate) fn read<T>(
 ) -> Result<T, Failure> {
     let shown = file.as_ref().display();
     let text = encoding::read_file(file.as_ref()).context(|| format!("cannot read {shown}"))?;
-    parse(&text).context(|| format!("{shown} is no plan"))
+    parse(&text).context(|| format!("{shown} is not a valid plan"))
 }
 
 /// Parses `{"partitions": [{"topic": "t", "partition": 0}]}`. `rest` reads an entry's other fields.
@@ -31,13 +31,13 @@ pub(crate) fn partitions<T>(
             .as_str()
             .ok_or_else(|| in_entry("no \"topic\""))?;
         let index = id(&entry["partition"]).ok_or_else(|| {
-            in_entry("no \"partition\" that is a whole number from 0, without quotes")
+            in_entry("no \"partition\" field with a non-negative integer (without quotes)")
         })?;
 
         let name = TopicPartition::new(topic, index);
         let planned = rest(&name, entry).map_err(|what| in_entry(&what))?;
         if partitions.insert(name.clone(), planned).is_some() {
-            return Err(format!("{name} is there twice"));
+            return Err(format!("{name} is listed twice"));
         }
     }
     Ok(partitions)
@@ -49,9 +49,9 @@ pub(crate) fn topics(text: &str) -> Result<Vec<String>, String> {
     for (at, entry) in entries(text, "topics")?.iter().enumerate() {
         let topic = entry["topic"]
             .as_str()
-            .ok_or_else(|| format!("topic entry {at}: no \"topic\""))?;
+            .ok_or_else(|| format!("topic entry {at}: no \"topic\" field"))?;
         if topics.iter().any(|earlier| earlier == topic) {
-            return Err(format!("{topic} is there twice"));
+            return Err(format!("{topic} is listed twice"));
         }
         topics.push(topic.to_owned());
     }
@@ -65,16 +65,16 @@ pub(crate) fn id(value: &Value) -> Option<i32> {
 
 fn entries(text: &str, list: &str) -> Result<Vec<Value>, String> {
     let mut plan: Value =
-        serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
+        serde_json::from_str(text).map_err(|error| format!("it is not valid JSON: {error}"))?;
     if let Some(version) = plan.get("version")
         && version.as_f64() != Some(1.0)
         && version.as_str() != Some("1")
     {
-        return Err(format!("version {version} is not known; the only one is 1"));
+        return Err(format!("unsupported version {version}; expected 1"));
     }
 
     match plan.get_mut(list).map(Value::take) {
         Some(Value::Array(entries)) => Ok(entries),
-        _ => Err(format!("it has no list \"{list}\"")),
+        _ => Err(format!("the list \"{list}\" is missing")),
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn time(text: &str) -> Result<i64, ParseError> {
 pub(crate) fn recent_time(text: &str) -> Result<i64, String> {
     if text.parse().is_ok_and(|number: i64| number < RECENT_MS_MIN) {
         return Err(format!(
-            "'{text}' needs a unit, as {text}m; a plain number means milliseconds since 1970"
+            "'{text}' needs a unit, such as {text}m; a plain number means milliseconds since 1970"
         ));
     }
     time(text).map_err(|error| error.to_string())
@@ -48,7 +48,7 @@ pub(crate) fn size(text: &str) -> Result<i64, &'static str> {
     let bytes = text.parse().ok().or_else(|| parse_bytes(text));
     bytes
         .filter(|bytes| *bytes > 0)
-        .ok_or("expected a number of bytes above 0, as 50MB")
+        .ok_or("expected a number of bytes above 0, such as 50MB")
 }
 
 #[cfg(test)]

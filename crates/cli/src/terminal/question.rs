@@ -24,7 +24,7 @@ static TARGETS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// The option of a command that asks.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(crate) struct Consent {
-    /// Do not ask at a terminal [env: KLAMM_YES]
+    /// Skip the confirmation prompt [env: KLAMM_YES]
     #[arg(short = 'y', long)]
     pub(crate) yes: bool,
 }
@@ -112,14 +112,14 @@ pub(crate) fn confirm(yes: bool, consequence: impl FnOnce() -> String) -> Result
     .and_then(|()| io::stdin().read_line(&mut answer))
     .map_err(|error| {
         Failure::new(format!(
-            "cannot ask: {error}; --yes goes on without a question"
+            "cannot prompt for confirmation: {error}; use --yes to skip the prompt"
         ))
     })?;
 
     if is_yes(&answer) {
         Ok(())
     } else {
-        Err(Failure::new("the answer was not yes, so this was not done"))
+        Err(Failure::new("cancelled, because the answer was not yes"))
     }
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn ask_secret(prompt: &str) -> Result<Option<String>, Failure> {
     if !has_person() {
         return Ok(None);
     }
-    let failed = || "cannot ask at the terminal".to_owned();
+    let failed = || "cannot prompt on the terminal".to_owned();
     let shown = tcgetattr(io::stdin()).context(failed)?;
     let mut hidden = shown.clone();
     hidden.local_modes.remove(LocalModes::ECHO);

@@ -46,7 +46,7 @@ fn clause(row: Option<&Row>, line: &str) -> String {
     });
 
     match (row, Vec::from_iter(missing).as_slice()) {
-        (None, _) | (_, []) => "; the cluster's audit log names the missing right".to_owned(),
+        (None, _) | (_, []) => "; the cluster's audit log shows the missing permission".to_owned(),
         (Some(row), missing) => format!("; klamm {} needs {}", row.path, missing.join(", and ")),
     }
 }

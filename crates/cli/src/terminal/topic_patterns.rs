@@ -51,7 +51,7 @@ pub(crate) async fn users_topics_matching(
         .collect();
     if !spared.is_empty() {
         note(&format!(
-            "the pattern spares the services' topics, which go only by name: {}",
+            "the pattern skips the services' internal topics, which must be specified by name: {}",
             spared.join(", ")
         ));
     }

@@ -151,7 +151,7 @@ fn the_examples_for_acls_and_quotas_take_effect() {
             2,
             "read, describe",
         ),
-        ("acl remove --execute", 2, "name a resource"),
+        ("acl remove --execute", 2, "specify a resource"),
         (
             "quota list --user alice --json",
             0,
@@ -164,7 +164,7 @@ fn the_examples_for_acls_and_quotas_take_effect() {
         ),
         ("user create shop", 1, "--replace"),
         ("user delete nobody", 1, "klamm user list"),
-        ("token create", 1, "log in"),
+        ("token create", 1, "authenticate with a password"),
     ] {
         let run = broker.klamm(&line.split(' ').collect::<Vec<_>>());
         assert!(

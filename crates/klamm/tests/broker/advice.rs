@@ -17,7 +17,7 @@ fn a_key_is_advised_when_a_compacted_topic_refuses_a_record() {
     let Run { code, err, .. } = broker.klamm_with_input(&["produce", "latest"], b"value\n");
     assert_eq!(code, 1, "{err}");
     assert!(
-        err.ends_with("; --key or --key-separator gives records one\n"),
+        err.ends_with("; set a key with --key or --key-separator\n"),
         "{err}"
     );
 }

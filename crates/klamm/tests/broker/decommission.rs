@@ -29,7 +29,7 @@ if grep draining exported; then exit 1; fi
 # The advice is taken back when a new topic lands on the broker. The cluster would move a replica away between two
 # looks of the command, so this one has no place to go to.
 klamm topic create late --replica-assignment 3:1:2
-until grep 'has got replicas again' said; do kill -0 $drain; sleep 0.1; done
+until grep 'has been assigned replicas again' said; do kill -0 $drain; sleep 0.1; done
 klamm topic delete late
 advised_to_stop 2
 kill $last

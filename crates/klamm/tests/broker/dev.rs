@@ -174,6 +174,9 @@ fn a_folder_with_a_comma_is_refused_before_anything_is_written() {
         .output()
         .unwrap()
         .into();
-    assert!(run.code == 2 && run.err.contains("no comma"), "{run:?}");
+    assert!(
+        run.code == 2 && run.err.contains("without a comma"),
+        "{run:?}"
+    );
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }

@@ -119,7 +119,7 @@ fn a_cluster_is_started_restarted_grown_mended_and_shrunk() {
         {healthy_of_four}
         {plan}
         {decommission} &
-        until klamm broker decommission 3 | grep 'holds nothing'; do sleep 0.2; done
+        until klamm broker decommission 3 | grep 'has no replicas'; do sleep 0.2; done
         MOVING=$!; stop 3; wait $MOVING
         {last_vote}
         {healthy}

@@ -492,7 +492,7 @@ fn a_cluster_of_one_is_described_and_healthy() {
     );
     assert_eq!(
         broker.out(&["partition", "reassign", "--status"]),
-        "nothing is being moved\n"
+        "no reassignments are in progress\n"
     );
 }
 

@@ -28,11 +28,11 @@ refused 1 false --execute
 grep 'add replicas, or --allow-interruption' error
 
 refused 1 'exit 3' --execute --allow-interruption
-grep 'the command for node 2 has failed with exit status: 3; go on with --nodes 2,1$' error
+grep 'the command for node 2 failed with exit status: 3; resume with --nodes 2,1$' error
 
 cat pid-1 pid-2 > before
 restart 'kill $(cat pid-$KLAMM_NODE_ID)' --execute --allow-interruption > said
-grep -E '^(restarting|node|all are)' said | cut -d';' -f1 > steps
+grep -E '^(restarting|node|all nodes)' said | cut -d';' -f1 > steps
 if cat pid-1 pid-2 | grep -Fxf before; then exit 1; fi
 "#;
 
@@ -41,7 +41,7 @@ restarting node 2
 node 2 is back, and the cluster is healthy
 restarting node 1
 node 1 is back, and the cluster is healthy
-all are restarted
+all nodes were restarted
 ";
 
 #[test]

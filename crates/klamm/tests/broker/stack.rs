@@ -186,7 +186,7 @@ fn the_image_applies_a_file_and_its_services_work_behind_a_mapped_port() {
     };
     let stack = fs::read_to_string(STACK).unwrap();
     assert!(failure(&stack).contains("KLAMM_CONNECT_URL"));
-    assert!(failure("records: {lost: [{value: x}]}").contains("add it to the part topics"));
+    assert!(failure("records: {lost: [{value: x}]}").contains("add it to the topics section"));
     let keyless = "topics: {a: {settings: {cleanup.policy: compact}}}\nrecords: {a: [{value: x}]}";
     assert!(failure(keyless).contains("each of its records needs a key"));
 

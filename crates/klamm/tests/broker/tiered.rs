@@ -535,7 +535,7 @@ fn the_store_of_a_release_is_read_continued_and_emptied() {
     assert_eq!(it.consume(&["--from", "@1061", "--max-count", "1"]), [61]);
     let sound = it.verify();
     assert!(
-        sound.code == 0 && sound.out.starts_with("t-0: 6 sound"),
+        sound.code == 0 && sound.out.starts_with("t-0: 6 intact"),
         "{sound:?}"
     );
 

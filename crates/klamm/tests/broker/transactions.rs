@@ -123,7 +123,7 @@ fn an_operator_aborts_a_transaction_on_all_of_its_partitions() {
                     .contains("\nid ")
             );
             let hanging = broker.out(&["transaction", "find-hanging", "--longer-than-ms", "0"]);
-            assert_eq!(hanging, "no transaction was left behind\n");
+            assert_eq!(hanging, "no hanging transactions found\n");
             broker.out(&[["transaction", "abort"], which].concat());
             assert!(matches!(
                 producer.commit_transaction().await,

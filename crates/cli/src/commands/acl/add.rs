@@ -9,7 +9,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
-/// Add ACLs: each operation on each resource for each principal
+/// Add ACLs for every combination of the given principals, operations and resources
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:

@@ -16,30 +16,30 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
-/// Say what the ACLs allow a principal, and by which ACL; super.users are not known here
+/// Show which operations the ACLs allow a principal, and which ACL applies; super.users is not considered
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm acl check bob --operation read --topic orders")]
 pub(crate) struct Check {
-    /// The principal, as alice or User:alice
+    /// The principal, such as alice or User:alice
     #[arg(value_parser = principal)]
     principal: Principal,
 
-    /// Groups that the principal's token names
+    /// Groups listed in the principal's token
     #[arg(long, value_name = "GROUP", value_delimiter = ',')]
     member_of: Vec<String>,
 
-    /// Only these operations; the exit code is 1 unless all are allowed
+    /// Check only these operations; exit with 1 unless all are allowed
     #[arg(long, value_delimiter = ',', value_parser = operation)]
     operation: Vec<Operation>,
 
     #[command(flatten)]
     resources: Resources,
 
-    /// The address that the client connects from; needed where its ACLs name hosts
+    /// The client's IP address; required if the principal's ACLs are restricted to hosts
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
 
-    /// The brokers have allow.everyone.if.no.acl.found=true
+    /// Assume that the brokers have allow.everyone.if.no.acl.found=true
     #[arg(long)]
     allow_if_no_acl: bool,
 
@@ -104,7 +104,7 @@ impl Check {
             Ok(())
         } else {
             Err(Failure::new(format!(
-                "{} is denied, unless it is one of super.users",
+                "{} is denied, unless the principal is in super.users",
                 self.principal
             )))
         }
@@ -130,7 +130,7 @@ impl Check {
             && let Some(acl) = own.find(|acl| *acl.host != *WILDCARD)
         {
             return Err(Failure::usage(format!(
-                "an ACL applies only from {}: give the client's --host",
+                "an ACL applies only to connections from {}: specify the client's address with --host",
                 acl.host
             )));
         }
@@ -165,7 +165,7 @@ async fn has_topics_only(admin: &Admin) -> Result<bool, Failure> {
     for (_, described) in admin.describe_configs(&resources, false).await? {
         let Ok(entries) = described else {
             note(&format!(
-                "this assumes {}=false; reading it takes DESCRIBE_CONFIGS on the cluster",
+                "assuming {}=false; reading this setting requires DESCRIBE_CONFIGS on the cluster",
                 services::TOPICS_ONLY
             ));
             return Ok(false);

@@ -21,11 +21,11 @@ const COLUMNS: [&str; 7] = [
     "OPERATION",
 ];
 
-/// List ACLs: all, or those that apply to resources
+/// List all ACLs, or those that apply to the given resources
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm acl list\n  klamm acl list --topic orders")]
 pub(crate) struct List {
-    /// Only the ACLs that name this principal
+    /// Only ACLs for this principal
     #[arg(long, value_parser = principal)]
     principal: Vec<Principal>,
 

@@ -11,7 +11,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
-/// Remove ACLs; an option that is left out selects every value
+/// Remove ACLs; an omitted option matches any value
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -22,11 +22,11 @@ pub(crate) struct Remove {
     #[command(flatten)]
     rules: Rules,
 
-    /// Remove them; without it they are only shown
+    /// Remove the matching ACLs; without this option they are only listed
     #[arg(long)]
     execute: bool,
 
-    /// Remove them even if the brokers need them; implies --execute
+    /// Remove the ACLs even if the brokers need them; implies --execute
     #[arg(long)]
     force: bool,
 
@@ -46,7 +46,7 @@ impl Remove {
         acls.retain(|acl| self.rules.selects(acl));
         if acls.is_empty() {
             return Err(Failure::new(
-                "no ACL is like that; klamm acl list shows the ACLs",
+                "no matching ACLs; klamm acl list shows all ACLs",
             ));
         }
 

@@ -16,15 +16,15 @@ pub(crate) type Resource<'r> = (ResourceType, &'r str);
 
 #[derive(Args, Debug)]
 pub(crate) struct Resources {
-    /// A topic, or '*' for all; each resource may be given several times
+    /// A topic, or '*' for all topics; each resource option may be repeated
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
 
-    /// A subject of the schema registry, which is the topic resource /subjects/NAME; '' with --prefixed is all
+    /// A schema registry subject (the topic resource /subjects/NAME); use '' with --prefixed for all subjects
     #[arg(long, value_name = "NAME", value_parser = subject)]
     subject: Vec<String>,
 
-    /// A connector, which is the topic resource /connectors/NAME; '' with --prefixed is all
+    /// A connector (the topic resource /connectors/NAME); use '' with --prefixed for all connectors
     #[arg(long, value_name = "NAME", value_parser = connector)]
     connector: Vec<String>,
 
@@ -44,21 +44,21 @@ pub(crate) struct Resources {
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
 
-    /// A user whose tokens are created or described, as User:alice; READ on '*' lets a backup copy passwords
+    /// A user whose tokens are created or described, such as User:alice; READ on '*' lets a backup copy credentials
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
 }
 
 fn subject(name: &str) -> Result<String, String> {
     match name {
-        "*" => Err("for all subjects, write --subject '' --prefixed".to_owned()),
+        "*" => Err("for all subjects, use --subject '' --prefixed".to_owned()),
         _ => Ok(format!("/subjects/{name}")),
     }
 }
 
 fn connector(name: &str) -> Result<String, String> {
     match name {
-        "*" => Err("for all connectors, write --connector '' --prefixed".to_owned()),
+        "*" => Err("for all connectors, use --connector '' --prefixed".to_owned()),
         _ => Ok(format!("/connectors/{name}")),
     }
 }
@@ -89,18 +89,19 @@ impl Resources {
     pub(crate) fn required(&self) -> Result<Vec<Resource<'_>>, Failure> {
         let named = Some(self.named()).filter(|named| !named.is_empty());
         named.ok_or_else(|| {
-            Failure::usage("name a resource: --topic, --group, --cluster or --transactional-id")
+            Failure::usage("specify a resource: --topic, --group, --cluster or --transactional-id")
         })
     }
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Pattern {
-    /// The names are prefixes
+    /// Treat the resource names as prefixes
     #[arg(long, conflicts_with = "resource_pattern_type")]
     prefixed: bool,
 
-    /// literal or prefixed; to list and remove also any (both) and match (all ACLs that apply to the name)
+    /// literal or prefixed; list and remove also accept any (both types) and match (all ACLs that apply to the
+    /// name)
     #[arg(long, value_name = "TYPE", value_parser = pattern)]
     resource_pattern_type: Option<PatternFilter>,
 }
@@ -115,15 +116,15 @@ impl Pattern {
 
 #[derive(Args, Debug)]
 pub(crate) struct Rules {
-    /// A principal to allow, as alice, User:alice or 'User:*'
+    /// A principal to allow, such as alice, User:alice or 'User:*'
     #[arg(long, alias = "allow-principal", value_name = "PRINCIPAL", value_parser = principal)]
     allow: Vec<Principal>,
 
-    /// A principal to deny, whatever other ACLs allow
+    /// A principal to deny, even if other ACLs allow it
     #[arg(long, alias = "deny-principal", value_name = "PRINCIPAL", value_parser = principal)]
     deny: Vec<Principal>,
 
-    /// Allow only from this address or range, as 10.0.0.0/8
+    /// Allow only from this address or range, such as 10.0.0.0/8
     #[arg(long, value_name = "ADDRESS", value_parser = host, requires = "allow")]
     allow_host: Vec<String>,
 
@@ -131,15 +132,15 @@ pub(crate) struct Rules {
     #[arg(long, value_name = "ADDRESS", value_parser = host, requires = "deny")]
     deny_host: Vec<String>,
 
-    /// Operations, as read,describe or all
+    /// Operations, such as read,describe or all
     #[arg(long, value_delimiter = ',', value_parser = operation, conflicts_with_all = ["producer", "consumer"])]
     operation: Vec<Operation>,
 
-    /// A producer's operations: write, describe and create on topics, write and describe on transactional ids
+    /// Shorthand for write, describe and create on topics, and write and describe on transactional ids
     #[arg(long, requires = "topic")]
     producer: bool,
 
-    /// A consumer's operations: read and describe on topics, read on groups
+    /// Shorthand for read and describe on topics, and read on groups
     #[arg(long, requires_all = ["topic", "group"])]
     consumer: bool,
 
@@ -156,7 +157,11 @@ impl Rules {
         let pattern = match self.pattern.given() {
             None => PatternType::Literal,
             Some(PatternFilter::Only(pattern)) => pattern,
-            Some(_) => return Err(Failure::usage("a new ACL is literal or prefixed")),
+            Some(_) => {
+                return Err(Failure::usage(
+                    "the pattern type of a new ACL must be literal or prefixed",
+                ));
+            }
         };
         if self.grantees().is_empty() || !self.has_operations() {
             return Err(Failure::usage(
@@ -191,7 +196,7 @@ impl Rules {
         let pattern = match (resources.is_empty(), self.grantees().is_empty()) {
             (true, true) => {
                 return Err(Failure::usage(
-                    "name a resource, or a principal with --allow or --deny",
+                    "specify a resource, or a principal with --allow or --deny",
                 ));
             }
             (true, false) => PatternFilter::Any,
@@ -263,7 +268,7 @@ fn check_meaning(
     let is_wildcard = name == WILDCARD && pattern == PatternType::Literal;
     if kind == ResourceType::Topic && name.contains(WILDCARD) && !is_wildcard {
         return Err(Failure::usage(format!(
-            "no topic matches {name}: write the prefix without *, and add --prefixed"
+            "no topic matches {name}: specify the prefix without *, and add --prefixed"
         )));
     }
 
@@ -275,7 +280,7 @@ fn check_meaning(
     };
     if operations.is_empty() || !operations.iter().all(applies) {
         return Err(Failure::usage(format!(
-            "the operations on a {} are {}",
+            "valid operations on a {} are {}",
             kind.name(),
             names(kind.operations())
         )));
@@ -328,8 +333,8 @@ fn host(text: &str) -> Result<String, &'static str> {
     match text.parse::<IpAddr>() {
         Ok(address) => Ok(klamm_security::acl::java_text(address)),
         Err(_) if text == WILDCARD || text.contains('/') => Ok(text.to_owned()),
-        Err(_) => {
-            Err("expected an IP address or a range, as 10.0.0.0/8; ACLs do not match host names")
-        }
+        Err(_) => Err(
+            "expected an IP address or a range, such as 10.0.0.0/8; ACLs do not match host names",
+        ),
     }
 }

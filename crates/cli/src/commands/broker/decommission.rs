@@ -17,18 +17,18 @@ use crate::terminal::quantities::size;
 use crate::terminal::question::Consent;
 
 const EXAMPLES: &str = "\
-The broker's replicas move to brokers that have room, in waves of about a
-minute. Stop the broker's process when the command says so; it is then
-unregistered. The cluster continues the moves after the command has ended; run
-the command again to watch them and to finish.
+The broker's replicas move to brokers with enough free disk space, in batches
+of about a minute. Stop the broker's process when prompted; it is then
+unregistered. The moves continue if this command exits; run it again to watch
+their progress and finish the decommission.
 
 Examples:
   klamm broker decommission 3
   klamm broker decommission 3 --execute --throttle 50MB
   klamm broker decommission 3 --cancel
 
-A broker that is a controller as well keeps its vote: klamm quorum remove-voter
-takes it away.";
+A broker that is also a controller remains a voter. Remove it from the quorum
+with klamm quorum remove-voter.";
 
 /// Move all replicas away from a broker, then unregister it
 #[derive(Args, Debug)]
@@ -38,15 +38,15 @@ pub(crate) struct Decommission {
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     id: i32,
 
-    /// Bytes per second that each broker may spend on the move [default: the balancer's]
+    /// Reassignment throttle per broker, in bytes per second [default: the balancer's throttle]
     #[arg(long, value_name = "BYTES", value_parser = size)]
     throttle: Option<i64>,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
-    /// Keep the broker after all; replicas that have left it stay where they are
+    /// Cancel the decommission; replicas that have already moved are not moved back
     #[arg(long, conflicts_with = "throttle")]
     cancel: bool,
 
@@ -65,7 +65,7 @@ impl Decommission {
         if self.cancel {
             decommissioning.cancel().await?;
             return say(&format!(
-                "broker {id} is not being decommissioned, and takes replicas unless it is cordoned"
+                "broker {id} is not being decommissioned, and accepts new replicas unless it is cordoned"
             ));
         }
 
@@ -84,8 +84,9 @@ impl Decommission {
             .await
             .map_err(|error| self.failure(error))?;
         let partitions = counted(remainder.partitions as u64, "partition");
-        self.consent
-            .confirm(|| format!("Broker {id} gives up {partitions}, and is then unregistered."))?;
+        self.consent.confirm(|| {
+            format!("Broker {id} will be drained of {partitions}, and then unregistered.")
+        })?;
 
         let is_stopped = AtomicBool::new(false);
         // The first signal asks `carry_out` to stop. A second one does not wait for that, as the cluster may not
@@ -116,7 +117,7 @@ impl Decommission {
 
         let partitions = counted(remainder.partitions as u64, "partition");
         say(&match remainder.partitions {
-            0 => format!("broker {id} holds nothing"),
+            0 => format!("broker {id} has no replicas"),
             _ => format!(
                 "would move {partitions} away from broker {id}.\nNothing was changed; add --execute to do it."
             ),
@@ -151,10 +152,10 @@ impl Decommission {
     fn failure(&self, error: Error) -> Failure {
         let id = self.id;
         match error {
-            Error::Obstacles(_) => Failure::new(format!("broker {id} cannot be emptied: {error}")),
+            Error::Obstacles(_) => Failure::new(format!("cannot drain broker {id}: {error}")),
             Error::BalanceStopped => Failure::new(format!(
-                "stopped; broker {id} still counts as draining, and Klamm 0.2.0 or later goes on emptying it. Run \
-                 the command again to finish, or with --cancel to keep the broker"
+                "interrupted; broker {id} is still marked as draining, and Klamm 0.2.0 or later continues \
+                 to drain it. Run the command again to finish, or with --cancel to keep the broker"
             )),
             error => error.into(),
         }
@@ -185,29 +186,30 @@ impl Display {
         let id = self.id;
         match progress {
             Progress::NotAnnounced(error) => note(&format!(
-                "cannot keep the balancer and other drains from using broker {id}: {error}"
+                "cannot prevent the balancer and other drains from assigning replicas to broker {id}: {error}"
             )),
             Progress::Remaining(remainder) => self.show_remainder(remainder),
             Progress::Emptied => {
                 self.line.clear();
-                say(&format!("broker {id} holds nothing"))?;
+                say(&format!("broker {id} has no replicas"))?;
             }
             Progress::MayStop => self.say_verdict(format!(
-                "stop the process of broker {id} now; waiting for it to be gone"
+                "stop the process of broker {id} now; waiting for it to shut down"
             ))?,
             Progress::MustRun(objection) => self.say_verdict(with_advice(objection, id))?,
             Progress::Refilled => {
                 // A new round begins, in which everything is said again.
                 *self = Self::new(id);
                 say(&format!(
-                    "broker {id} has got replicas again, such as those of a new topic; leave it running"
+                    "broker {id} has been assigned replicas again, for example of a new topic; leave it \
+                     running"
                 ))?;
             }
             Progress::StillDraining(error) => {
-                note(&format!("broker {id} still counts as draining: {error}"))
+                note(&format!("broker {id} is still marked as draining: {error}"))
             }
             Progress::MaybeInMaintenance(error) => note(&format!(
-                "cannot tell whether broker {id} still counts as in maintenance: {error}"
+                "cannot determine whether broker {id} is still in maintenance mode: {error}"
             )),
             Progress::StillVoter => note(&format!(
                 "node {id} is still a voter, and the cluster is not healthy without it; run klamm quorum \

@@ -15,13 +15,13 @@ Examples:
   klamm broker log-dirs
   klamm broker log-dirs 1 --json
 
-klamm topic size shows what each topic takes.";
+To see the disk usage of each topic, run klamm topic size.";
 
-/// Show the log directories of brokers, and how full they are
+/// Show the brokers' log directories and their disk usage
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct LogDirs {
-    /// Ids of brokers [default: all]
+    /// Broker ids [default: all]
     #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     ids: Vec<i32>,
 

@@ -19,16 +19,16 @@ const LOOK: Duration = Duration::from_millis(250);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 const EXAMPLES: &str = "\
-The broker keeps its replicas and continues to replicate. It stays in
-maintenance through restarts. The exit code is 1 if it still leads a partition
-that no other broker can take. The last line says whether the node may be
-stopped; a script asks klamm broker may-stop.
+The broker keeps its replicas and continues to replicate. Maintenance mode
+persists across restarts. The exit code is 1 if the broker still leads a
+partition that no other broker can take over. The last line of output says
+whether the node may be stopped; in scripts, use klamm broker may-stop.
 
 Examples:
   klamm broker maintenance 3 --execute
   klamm broker maintenance 3 --end";
 
-/// Move a broker's leaders to other brokers, and keep them away until the work on it is done
+/// Move all partition leadership off a broker until its maintenance ends
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Maintenance {
@@ -36,11 +36,11 @@ pub(crate) struct Maintenance {
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     id: i32,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
-    /// End the maintenance, and give the broker its leaders back
+    /// End maintenance mode, and move leadership back to the broker
     #[arg(long)]
     end: bool,
 
@@ -55,7 +55,7 @@ impl Maintenance {
         let line = if self.end {
             match maintenance::end(&admin, id).await? {
                 Some(count) => format!(
-                    "broker {id} has left maintenance, and got back {}",
+                    "broker {id} has left maintenance, and leads {} again",
                     counted(count as u64, "leader")
                 ),
                 None => format!("broker {id} is not in maintenance"),
@@ -67,7 +67,8 @@ impl Maintenance {
             let moving = counted(led.moving.len() as u64, "leader");
             let staying = led.staying.len();
             format!(
-                "would move {moving} away from broker {id}, and leave {staying}.\nNothing was changed; add --execute to do it."
+                "would move {moving} away from broker {id}, and leave {staying} on it.\nNothing was \
+                 changed; add --execute to do it."
             )
         };
 
@@ -98,7 +99,7 @@ impl Maintenance {
                 ),
                 (moving, _) if began.elapsed() > PATIENCE => (
                     moving,
-                    "the controller has not moved them; is it Klamm 0.2.0 or later?",
+                    "the controller has not moved the leadership; this requires Klamm 0.2.0 or later",
                 ),
                 _ => {
                     sleep(LOOK).await;

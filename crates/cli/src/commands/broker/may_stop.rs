@@ -13,15 +13,16 @@ use crate::terminal::output::Output;
 use crate::terminal::quantities::duration;
 
 const EXAMPLES: &str = "\
-The exit code is 1 if the metadata quorum would lose its majority, or a partition
-its leader or its min.insync.replicas, or if nodes reject each other's new logins.
-The answer holds for this moment.
+The exit code is 1 if the metadata quorum would lose its majority, if a
+partition would go offline or fall below min.insync.replicas, or if nodes
+cannot authenticate new connections to each other. The result is valid only at
+the time of the check.
 
 Examples:
   klamm broker may-stop 3
   klamm broker may-stop 3 --wait 10m";
 
-/// Say whether the cluster goes on working if a node stops now
+/// Check whether a node can be stopped now without affecting availability
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct MayStop {

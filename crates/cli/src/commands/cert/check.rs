@@ -18,35 +18,35 @@ use crate::terminal::printable::printable;
 
 const EXAMPLES: &str = "\
 Examples:
-  # which clients the listener EXTERNAL would let in, and as whom
+  # which clients the listener EXTERNAL would accept, and their principals
   klamm cert check clients/*.pem --config server.properties --listener EXTERNAL
   # the node's own key store, as its clients would see it
   klamm cert check --config server.properties --host broker1.example.com
   klamm cert check alice.p12 --password-file secret --trust ca.pem
 
-The exit code is 1 if any would be refused.";
+The exit code is 1 if any certificate would be rejected.";
 
-/// Say whether certificates would be accepted, and why not
+/// Check whether certificates would be accepted, and explain any rejection
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Check {
-    /// A certificate followed by its chain, or a key store; without any, the key store of --config
+    /// A certificate followed by its chain, or a key store [default: the key store in --config]
     #[arg(value_name = "FILE", required_unless_present = "config")]
     files: Vec<String>,
 
-    /// A node's or a client's settings, for its stores, revocation lists and mapping rules
+    /// A node's or client's properties file, for its key store, trust store, revocation lists and mapping rules
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// The listener whose own settings in --config come first
+    /// Prefer this listener's settings in --config
     #[arg(long, value_name = "NAME", requires = "config")]
     listener: Option<String>,
 
-    /// The trust store; by default that of --config, or the machine's root certificates
+    /// The trust store [default: the one in --config, or the system's root certificates]
     #[arg(long, value_name = "FILE")]
     trust: Option<String>,
 
-    /// A file of revocation lists
+    /// A file of certificate revocation lists (CRLs)
     #[arg(long, value_name = "FILE")]
     crl: Option<String>,
 
@@ -54,11 +54,11 @@ pub(crate) struct Check {
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
-    /// Judge them as servers' certificates, not as clients'
+    /// Validate them as server certificates instead of client certificates
     #[arg(long)]
     server: bool,
 
-    /// Judge them as certificates of the server with this name or address
+    /// Validate them as server certificates for this host name or address
     #[arg(long, value_name = "NAME")]
     host: Option<String>,
 
@@ -74,7 +74,7 @@ impl Check {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let settings = self.settings()?;
         // The judge checks chains against the trust store and the revocation lists of these settings.
-        let judge = Judge::new(&settings).context(|| "nothing can be checked".to_owned())?;
+        let judge = Judge::new(&settings).context(|| "cannot check any certificates".to_owned())?;
         let rules = PrincipalRules::parse(
             settings
                 .get("ssl.principal.mapping.rules")
@@ -138,7 +138,7 @@ impl Check {
                 .map_err(|error| error.to_string())
                 .transpose();
             let chain = chain.ok_or_else(|| {
-                Failure::usage("--config names no key store; name a FILE or a --listener")
+                Failure::usage("--config specifies no key store; specify a FILE or --listener")
             })?;
             return Ok(vec![("the key store", chain)]);
         }

@@ -21,28 +21,28 @@ const EXAMPLES: &str = "\
 Examples:
   # ca.pem, node.pem and alice.pem, with node.properties, client.properties and alice.properties
   klamm cert dev certs --client alice
-  # one more client from the same authority
+  # issue another client certificate from the same CA
   klamm cert dev certs --client bob
-  # a new certificate for the nodes, which load it while they run
+  # renew the node certificate; running nodes reload it
   klamm cert dev certs --host broker1.test --renew";
 
-/// Make a small authority, and certificates for nodes and clients
+/// Create a development CA, and certificates for nodes and clients
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Dev {
-    /// The folder for the files; existing files are kept
+    /// The output directory; existing files are kept
     #[arg(value_name = "DIR", default_value = "klamm-certs")]
     folder: PathBuf,
 
-    /// A name or address that clients reach the nodes by, beside localhost
+    /// A host name or address that clients use to reach the nodes, in addition to localhost
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host)]
     host: Vec<String>,
 
-    /// A client that gets a certificate; its principal is User:CN=NAME
+    /// A client to issue a certificate for; its principal is User:CN=NAME
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = client_name)]
     client: Vec<String>,
 
-    /// How long certificates are valid; 0 makes expired ones
+    /// The validity period in days; 0 creates expired certificates
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(..=i64::from(AUTHORITY_DAYS)))]
     days: u32,
 
@@ -77,7 +77,7 @@ impl Dev {
             if self.renew || !folder.has(&file) {
                 let pem = authority
                     .issue(name, hosts, self.days)
-                    .context(|| format!("cannot make {file}"))?;
+                    .context(|| format!("cannot create {file}"))?;
                 folder.replace(&file, OWNER_ONLY, &pem)?;
             } else {
                 folder.report.push(format!(
@@ -105,7 +105,7 @@ impl Folder {
     /// Reads the folder's authority, or creates one.
     fn authority(&mut self) -> Result<Authority, Failure> {
         let key_file = self.path.join("ca.key");
-        let what = || format!("cannot use the authority's key {}", key_file.display());
+        let what = || format!("cannot use the CA key {}", key_file.display());
         if !self.has("ca.pem") {
             self.add("ca.key", OWNER_ONLY, &authority::new_key().context(what)?)?;
         }
@@ -156,14 +156,16 @@ fn host(text: &str) -> Result<String, &'static str> {
     if is_host {
         Ok(text.to_owned())
     } else {
-        Err("write a host name or an address, without a port")
+        Err("expected a host name or an address, without a port")
     }
 }
 
 fn client_name(text: &str) -> Result<String, &'static str> {
     match text {
-        "ca" | "node" | "client" => Err("the folder has other files of this name; choose another"),
+        "ca" | "node" | "client" => {
+            Err("this name conflicts with other files in the directory; choose another")
+        }
         _ if is_word(text) && text.len() <= 64 => Ok(text.to_owned()),
-        _ => Err("write up to 64 letters, digits, '.', '_' and '-'"),
+        _ => Err("expected up to 64 letters, digits, '.', '_' and '-'"),
     }
 }

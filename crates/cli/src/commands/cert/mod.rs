@@ -8,7 +8,7 @@ use clap::Subcommand;
 
 use crate::terminal::failure::Failure;
 
-/// Check certificates, and make some for trying out TLS
+/// Check certificates, and create test certificates for TLS
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:

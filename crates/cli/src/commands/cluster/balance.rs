@@ -23,38 +23,38 @@ const BAR_WIDTH: u64 = 16;
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 const EXAMPLES: &str = "\
-The moves are made in waves of about a minute. Ctrl-C cancels the open wave and
-removes the throttles; run the command again to continue. It works against
-Apache Kafka too.
+Replicas are moved in batches of about a minute. Ctrl-C cancels the current
+batch and removes the throttles; run the command again to continue. It also
+works with Apache Kafka.
 
 Examples:
   klamm cluster balance
   klamm cluster balance --steps --exclude 'logs-*'
   klamm cluster balance --execute --throttle 100MB
 
-With klamm.balance.enable=true the cluster does this by itself.";
+With klamm.balance.enable=true, the cluster balances itself automatically.";
 
-/// Even out replicas, bytes, traffic and leaders over brokers and log directories
+/// Balance replicas, disk usage, traffic and leadership across brokers and log directories
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Balance {
-    /// Leave a topic where it is; a name that ends in * is a prefix
+    /// Do not move this topic; a trailing * matches a prefix
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     exclude: Vec<String>,
 
-    /// Give this broker no replicas
+    /// Do not move replicas to this broker
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     exclude_broker: Vec<i32>,
 
-    /// Relieve disks that are fuller [default: the cluster's setting, or 85]
+    /// Move replicas off disks whose usage exceeds this percentage [default: the cluster's setting, or 85]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u64).range(1..=100))]
     disk_max_percent: Option<u64>,
 
-    /// How long to watch the traffic first; 0s leaves traffic out
+    /// How long to measure traffic before planning; 0s ignores traffic
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
     watch: Duration,
 
-    /// Bytes per second that each broker may spend on the moves
+    /// Reassignment throttle per broker, in bytes per second
     #[arg(long, value_name = "BYTES", default_value = "50MiB", value_parser = rate)]
     throttle: u64,
 
@@ -66,7 +66,7 @@ pub(crate) struct Balance {
     #[arg(long)]
     json: bool,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -89,12 +89,15 @@ impl Balance {
         let signals = async {
             asked_to_stop_or(None).await;
             is_stopped.store(true, Ordering::Relaxed);
-            note("stopping; a second signal leaves the moves and throttles to the next run");
+            note(
+                "stopping; a second signal exits immediately, and leaves the reassignments and throttles for \
+             the next run",
+            );
             asked_to_stop_or(None).await;
         };
         tokio::select! {
             result = self.execute(&admin, &is_stopped) => result,
-            () = signals => Err(Failure::new("stopped; run the command again to take the throttles off")),
+            () = signals => Err(Failure::new("stopped; run the command again to remove the throttles")),
         }
     }
 
@@ -126,11 +129,11 @@ impl Balance {
         match left_out {
             0 => self.say(
                 (!plan.steps.is_empty())
-                    .then_some("All steps are done, and the throttles are off."),
+                    .then_some("All steps are done, and the throttles have been removed."),
             ),
             _ => Err(Failure::new(format!(
-                "{left_out} of {} steps were left out, because their partitions or disks have changed; run the \
-                 command again",
+                "{left_out} of {} steps were skipped, because their partitions or disks have changed; run \
+                 the command again",
                 plan.steps.len()
             ))),
         }
@@ -203,7 +206,7 @@ fn rate(text: &str) -> Result<u64, String> {
     let bytes = size(text).ok().map(i64::unsigned_abs);
     bytes
         .filter(|bytes| *bytes >= 1024)
-        .ok_or_else(|| "write it as 50MB or 50000000; the least is 1KiB".to_owned())
+        .ok_or_else(|| "expected a rate of at least 1KiB, such as 50MB or 50000000".to_owned())
 }
 
 fn changed(before: String, after: String) -> String {

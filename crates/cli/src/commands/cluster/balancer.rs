@@ -14,13 +14,13 @@ use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
 
 const EXAMPLES: &str = "\
-The exit code is 1 if the balancer has work and fails.
+The exit code is 1 if the balancer has pending work and is failing.
 
 Examples:
   klamm cluster balancer
   klamm cluster events --kind balancer";
 
-/// Show what the cluster's own balancer is doing, and which brokers are draining or in maintenance
+/// Show the status of the automatic balancer, and which brokers are draining or in maintenance
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Balancer {
@@ -38,7 +38,8 @@ impl Balancer {
         let mut output = Output::stdout();
         if !status.has_balancer {
             return Err(Failure::new(
-                "no broker reports a balancer; that needs Klamm 0.2.0 or later, and DESCRIBE_CONFIGS on the cluster",
+                "no broker reports a balancer; this requires Klamm 0.2.0 or later, and DESCRIBE_CONFIGS \
+                 on the cluster",
             ));
         }
 
@@ -54,10 +55,10 @@ impl Balancer {
         let has_work = status.is_enabled || !status.draining.is_empty();
         match status.broker {
             None if has_work => Err(Failure::new(
-                "no broker is in charge of balancing; klamm doctor may say why",
+                "no broker is running the balancer; klamm doctor may show why",
             )),
             _ if !status.work.failure.is_empty() => Err(Failure::new(format!(
-                "the balancer fails: {}",
+                "the balancer is failing: {}",
                 status.work.failure
             ))),
             _ => Ok(()),

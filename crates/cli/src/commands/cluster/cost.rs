@@ -14,29 +14,30 @@ use crate::terminal::quantities::duration;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-The default prices are those of AWS and S3 Standard, in dollars. The command needs
-DescribeConfigs on the cluster, and fails if the traffic of a broker is missing.
+The default prices are those of AWS and S3 Standard, in dollars. The command
+requires DescribeConfigs on the cluster, and fails if any broker's traffic data
+is missing.
 
 Examples:
   klamm cluster cost
-  # the mean since each broker's start
+  # the average since each broker started
   klamm cluster cost --over 0s
   klamm cluster cost --over 5m --gb-price 0.01";
 
 /// The costs that the bill cannot see.
 const CONDITIONS: &str = "
-Traffic to the store counts as free. Through a NAT gateway it costs more than it saves, so use an S3 endpoint.
-Soft delete and versioning keep the relay's objects, and bill them. Azure does not charge between zones.";
+Object store traffic is assumed to be free. Through a NAT gateway it costs more than it saves, so use an S3 endpoint.
+Soft delete and versioning keep the relay's objects, at extra cost. Azure does not charge for cross-zone traffic.";
 
-/// Show the traffic between racks for each topic, its cost in a month, and what would lower it
+/// Show each topic's cross-rack traffic, its monthly cost, and how to reduce it
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Cost {
-    /// How long to measure; 0s takes the mean since each broker's start
+    /// How long to measure; 0s uses the average since each broker started
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     over: Duration,
 
-    /// The price of a gigabyte from one rack to another, both ends together
+    /// The price per gigabyte of cross-rack traffic, for sender and receiver combined
     #[arg(long, value_name = "PRICE", default_value_t = Prices::default().gigabyte, value_parser = Prices::parse)]
     gb_price: f64,
 
@@ -48,7 +49,7 @@ pub(crate) struct Cost {
     #[arg(long, value_name = "PRICE", default_value_t = Prices::default().million_gets, value_parser = Prices::parse)]
     get_price: f64,
 
-    /// Print JSON, with bytes and requests for each second
+    /// Print JSON, with bytes and requests per second
     #[arg(long)]
     json: bool,
 
@@ -92,7 +93,7 @@ impl Cost {
             Ok(())
         } else {
             Err(Failure::new(format!(
-                "the bill lacks some traffic: {}",
+                "the estimate is missing some traffic: {}",
                 bill.gaps.join("; ")
             )))
         }
@@ -122,15 +123,16 @@ fn shown(bill: &Bill) -> String {
         ..
     } = bill.requests;
     let mut text = format!(
-        "{}\nRequests to the store in a second: {put:.1} PUT, {get:.1} GET, {list:.1} LIST, {delete:.1} DELETE; {:.2} a month.",
+        "{}\nObject store requests per second: {put:.1} PUT, {get:.1} GET, {list:.1} LIST, {delete:.1} \
+         DELETE; {:.2} a month.",
         table.render(),
         bill.requests_per_month,
     );
 
     if bill.total.is_estimate() {
         text += &format!(
-            "\n~ is an estimate: clients and followers of unknown racks count as spread evenly over {} racks. Set \
-             klamm.rack.subnets to measure clients.",
+            "\n~ is an estimate: clients and followers in unknown racks are assumed to be spread evenly \
+             over {} racks. Set klamm.rack.subnets to measure clients.",
             bill.racks
         );
     }

@@ -27,7 +27,7 @@ pub(crate) struct Describe {
     #[arg(long)]
     json: bool,
 
-    /// Add a column with each node's program and version; JSON always has them
+    /// Add a column with each node's software and version; always included in JSON
     #[arg(long)]
     versions: bool,
 

@@ -13,8 +13,9 @@ use crate::terminal::quantities::recent_time;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-Each node keeps its latest 1,000 events of each kind in memory, since its start.
-Its log has all of them. The command needs DescribeConfigs on the cluster.
+Each node keeps in memory the latest 1,000 events of each kind since it
+started. Its log contains all events. The command requires DescribeConfigs on
+the cluster.
 
 Examples:
   klamm cluster events
@@ -34,15 +35,16 @@ const KINDS: [&str; 10] = [
     "topic",
 ];
 
-/// Show fencings, elections, changes of ISRs, rebalances, reloads, sick nodes, repairs and deleted topics, each with its reason
+/// Show fenced brokers, elections, ISR changes, rebalances, reloads, degraded nodes, repairs and topic deletions,
+/// with their reasons
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Events {
-    /// Only the events since this time, or since this long ago, as 15m
+    /// Only events since this time, or within this duration, such as 15m
     #[arg(long, value_name = "TIME", value_parser = recent_time)]
     since: Option<i64>,
 
-    /// Only these kinds; the elections and ISRs that a fencing changes are part of its `broker` event
+    /// Only these kinds; elections and ISR changes caused by fencing a broker are part of its `broker` event
     #[arg(long, value_delimiter = ',', value_parser = KINDS)]
     kind: Vec<String>,
 
@@ -71,7 +73,7 @@ impl Events {
         let missing: Vec<String> = missing.collect();
         if missing.len() == answers.len() {
             return Err(Failure::new(format!(
-                "no node has told its events: {}",
+                "no node returned its events: {}",
                 missing.join("; ")
             )));
         }
@@ -83,7 +85,7 @@ impl Events {
             output.json(&json!({ "events": events, "missing": missing }))?;
         } else {
             for why in &missing {
-                note(&format!("events are missing: {why}"));
+                note(&format!("some events are missing: {why}"));
             }
             output.line(if events.is_empty() {
                 "no events".to_owned()
@@ -104,7 +106,7 @@ impl Events {
             Ok(picture) => picture.nodes(),
             Err(error) => {
                 note(&format!(
-                    "events of nodes that are only controllers may be missing: {error}"
+                    "events from dedicated controllers may be missing: {error}"
                 ));
                 Vec::new()
             }

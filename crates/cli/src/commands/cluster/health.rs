@@ -23,25 +23,26 @@ use crate::terminal::output::Output;
 const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(5);
 
 const EXAMPLES: &str = "\
-The exit code is 0 for a healthy cluster and 1 for one that is not, or that
-does not answer. Problems of single nodes and of services, such as a failed
-connector, go to standard error, and affect the exit code only with --strict.
-A terminal and --json also show the age of the last scrub.
+The exit code is 0 if the cluster is healthy, and 1 if it is unhealthy or does
+not respond. Problems with individual nodes and services, such as a failed
+connector, are printed to standard error, and affect the exit code only with
+--strict. Terminal and --json output also show the age of the last scrub.
 
 Examples:
   klamm cluster health
   until klamm cluster health --brokers 3; do sleep 1; done
   klamm cluster health --json | jq .offline";
 
-/// Say whether a cluster is healthy, and what is wrong if it is not
+/// Check whether a cluster is healthy, and report any problems
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Health {
-    /// At least this many brokers have to serve; a new cluster does not know those that have yet to start
+    /// Require at least this many serving brokers; a new cluster does not know about brokers that have not started
+    /// yet
     #[arg(long, value_name = "N")]
     brokers: Option<usize>,
 
-    /// Also exit with 1 for problems of single nodes, connectors and the schema registry
+    /// Also exit with 1 for problems with individual nodes, connectors and the schema registry
     #[arg(long)]
     strict: bool,
 
@@ -200,7 +201,8 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
 pub(super) fn note_unchecked_disks(findings: &Findings) {
     for (broker, reason) in &findings.unchecked_brokers {
         note(&format!(
-            "the disks of broker {broker} are not checked for room, damage or lost records, because it {reason}"
+            "the disks of broker {broker} were not checked for free space, damage or lost records, \
+             because it {reason}"
         ));
     }
 }

@@ -18,15 +18,15 @@ use crate::terminal::progress_line::ProgressLine;
 use crate::terminal::quantities::duration;
 
 const EXAMPLES: &str = "\
-The command runs in sh, once for each node, with KLAMM_NODE_ID and
-KLAMM_NODE_HOST set. The next node follows when this one has stopped, is back,
-and the cluster is healthy. At the end the preferred leaders are elected.
+The --command runs in sh, once per node, with KLAMM_NODE_ID and KLAMM_NODE_HOST
+set. The next node is restarted once the previous one has stopped and rejoined,
+and the cluster is healthy. A preferred leader election runs at the end.
 
 Examples:
   klamm cluster restart --command 'ssh $KLAMM_NODE_HOST sudo systemctl restart klamm' --execute
   klamm cluster restart --command 'kubectl delete pod klamm-$KLAMM_NODE_ID' --execute";
 
-/// Restart the nodes one after the other, with a command of yours
+/// Perform a rolling restart, using your own command to restart each node
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Restart {
@@ -42,11 +42,11 @@ pub(crate) struct Restart {
     #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = duration)]
     timeout: Duration,
 
-    /// Go on although partitions without a replica to spare refuse writes while their broker is down
+    /// Continue even if partitions without a spare replica would reject writes while their broker is down
     #[arg(long)]
     allow_interruption: bool,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -73,7 +73,7 @@ impl Restart {
         };
         let changed = restart.carry_out(&mut shell).await?;
         say(&format!(
-            "all are restarted; {} went back to the preferred leader",
+            "all nodes were restarted; {} went back to the preferred leader",
             counted(changed as u64, "partition")
         ))
     }
@@ -81,8 +81,8 @@ impl Restart {
     async fn check_interruptions(&self, restart: &RollingRestart<'_>) -> Result<(), Failure> {
         if let Some(voters) = restart.too_few_voters() {
             say(&format!(
-                "the metadata quorum has {}, so the cluster has no controller while one restarts: no leader is \
-                 elected, and brokers send their clients away if that lasts",
+                "the metadata quorum has {}, so the cluster has no controller while one restarts: no \
+                 leaders can be elected, and brokers close client connections if the outage lasts",
                 counted(voters as u64, "voter")
             ))?;
         }
@@ -92,8 +92,8 @@ impl Restart {
             return Ok(());
         };
         let warning = format!(
-            "{}, such as {first}, would refuse writes during a restart, for lack of a replica beyond \
-             min.insync.replicas",
+            "{}, such as {first}, would refuse writes during a restart, because there is no spare replica \
+             beyond min.insync.replicas",
             counted(tight.len() as u64, "partition")
         );
         if self.execute && !self.allow_interruption {
@@ -126,7 +126,7 @@ impl Restart {
             .context(|| "cannot run sh".to_owned())?;
         if !status.success() {
             return Err(Failure::new(format!(
-                "the command for node {id} has failed with {status}"
+                "the command for node {id} failed with {status}"
             )));
         }
         Ok(())
@@ -153,10 +153,10 @@ impl Operator for Shell<'_> {
         match progress {
             Progress::Healthy(Ok(findings)) => note_unchecked_disks(findings),
             Progress::Healthy(Err(error)) => note(&format!(
-                "it is not known whether all disks were checked: {error}"
+                "cannot determine whether all disks were checked: {error}"
             )),
             Progress::StopUnchecked(id) => say(&format!(
-                "controller {id} cannot be reached from here, so its stop is not checked"
+                "controller {id} is unreachable from this machine, so its shutdown cannot be verified"
             ))?,
             Progress::Back(id) => say(&format!("node {id} is back, and the cluster is healthy"))?,
             _ => {}
@@ -178,10 +178,10 @@ impl From<RestartError> for Failure {
                 Self::usage(format!("{error}; klamm cluster describe shows the nodes"))
             }
             RestartError::NotStopped(_) => {
-                Self::new(format!("the command has succeeded, but {error}"))
+                Self::new(format!("the restart command succeeded, but {error}"))
             }
             RestartError::Unfinished { left, source, .. } => Self::new(format!(
-                "{}; go on with --nodes {}",
+                "{}; resume with --nodes {}",
                 Self::from(*source),
                 listed(&left)
             )),

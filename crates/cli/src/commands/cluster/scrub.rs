@@ -16,9 +16,9 @@ use crate::terminal::quantities::size;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-Each broker does this by itself once a week (klamm.scrub.interval.ms). If you
-stop the command, the brokers go on. The exit code is 1 if a broker was not
-checked, or if a replica stays suspect or has lost offsets.
+Each broker scrubs automatically once a week (klamm.scrub.interval.ms). The
+scrub continues if you interrupt this command. The exit code is 1 if a broker
+was not checked, or if a replica remains suspect or has lost offsets.
 
 Examples:
   klamm cluster scrub
@@ -33,11 +33,12 @@ pub(crate) struct Scrub {
     #[arg(long = "broker", value_name = "ID,…", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     brokers: Vec<i32>,
 
-    /// Bytes per second for each broker, as 200MB; 0 is no limit [default: klamm.scrub.bytes.per.second]
+    /// Read rate per broker in bytes per second, such as 200MB; 0 means unlimited [default:
+    /// klamm.scrub.bytes.per.second]
     #[arg(long, value_name = "BYTES", value_parser = rate_or_none)]
     rate: Option<i64>,
 
-    /// Show each broker's last scrub and the progress of a running one, and start none
+    /// Show each broker's last scrub and the progress of any running scrub, without starting one
     #[arg(long, conflicts_with_all = ["brokers", "rate"])]
     status: bool,
 
@@ -73,7 +74,8 @@ impl Scrub {
     fn print(&self, outcome: &Outcome) -> Result<(), Failure> {
         for broker in &outcome.unable {
             note(&format!(
-                "broker {broker} cannot scrub: it is Apache Kafka or an older Klamm"
+                "broker {broker} does not support scrubbing: it runs Apache Kafka or an older version of \
+                 Klamm"
             ));
         }
 
@@ -102,7 +104,7 @@ impl Scrub {
         }
         let scrubs = copies::survey(&answers).scrubs;
         if scrubs.is_empty() {
-            return Err(Failure::new("no broker has told of its scrub"));
+            return Err(Failure::new("no broker reported its scrub status"));
         }
 
         let mut output = Output::stdout();
@@ -170,13 +172,13 @@ fn table_of(outcome: &Outcome) -> Table {
 fn verdict(outcome: &Outcome) -> Result<(), Failure> {
     let failed = outcome.failed.iter();
     let mut problems: Vec<String> = failed
-        .map(|(broker, why)| format!("broker {broker} is not checked, because it {why}"))
+        .map(|(broker, why)| format!("broker {broker} was not checked, because it {why}"))
         .collect();
     if outcome.rounds.is_empty() && problems.is_empty() {
-        problems.push("no broker can scrub".to_owned());
+        problems.push("no broker supports scrubbing".to_owned());
     }
     if !outcome.survey.is_whole() {
-        problems.push("some records are not repaired; klamm doctor says what to do".to_owned());
+        problems.push("some records were not repaired; run klamm doctor for advice".to_owned());
     }
 
     if problems.is_empty() {

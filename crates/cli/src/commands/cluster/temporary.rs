@@ -27,9 +27,10 @@ Examples:
   klamm cluster test
   klamm cluster test --nodes 3 --faults --set num.partitions=3
 
-Once it is ready, it prints one line of JSON with bootstrap_servers,
-registry_url and faults_url. The registry starts with its first request, so the
-cluster has no topic before that. Ctrl-C or SIGTERM ends it and removes its data.";
+Once the cluster is ready, the command prints one line of JSON with
+bootstrap_servers, registry_url and faults_url. The registry starts on its
+first request, so the cluster has no topics until then. Ctrl-C or SIGTERM stops
+the cluster and deletes its data.";
 
 const FREE_PORT: &str = "127.0.0.1:0";
 const OWN_REGISTRY: &str = "klamm.registry.listener";
@@ -38,19 +39,19 @@ const OWN_REGISTRY: &str = "klamm.registry.listener";
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Test {
-    /// How many nodes, each broker and controller
+    /// The number of nodes; each is both broker and controller
     #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
 
-    /// Turn faults on demand on; see klamm fault
+    /// Enable fault injection; see klamm fault
     #[arg(long)]
     faults: bool,
 
-    /// A setting of all nodes; may be repeated
+    /// A setting for all nodes; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 
-    /// Also end when standard input is closed, so that a test which is killed leaves nothing behind
+    /// Also exit when standard input is closed, so that a killed test leaves nothing behind
     #[arg(long)]
     stop_with_stdin: bool,
 }
@@ -59,7 +60,8 @@ impl Test {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         if self.setting("listeners").is_some() {
             return Err(Failure::usage(
-                "listeners cannot be set, since the cluster takes free ports; klamm start takes any listeners",
+                "listeners cannot be set, because a test cluster picks free ports; use klamm start for \
+                 custom listeners",
             ));
         }
 

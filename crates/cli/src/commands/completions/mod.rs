@@ -21,7 +21,7 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Completions {
-    /// The shell the script is for
+    /// The shell to generate the script for
     shell: SupportedShell,
 }
 

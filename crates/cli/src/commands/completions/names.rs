@@ -16,10 +16,10 @@ use crate::terminal::output::Output;
 /// The user waits after pressing a key.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Print the names that may stand next on a command line
+/// Print the names that can complete a command line
 #[derive(Args, Debug)]
 pub(crate) struct CompleteNames {
-    /// The words of the command line before it, without the first
+    /// The preceding words of the command line, without the program name
     #[arg(last = true)]
     words: Vec<String>,
 }

@@ -62,7 +62,7 @@ pub(crate) async fn confirm_retention(
 
     consent.confirm(|| {
         format!(
-            "These settings of {} delete records that are kept now:{}",
+            "These settings of {} will delete records that are currently retained:{}",
             name_of(resource),
             listed(deleting)
         )

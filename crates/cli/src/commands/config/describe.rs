@@ -13,14 +13,14 @@ use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
 Examples:
-  # what was set for the topic
+  # the topic's overrides
   klamm config describe --topic orders
-  # everything, with where it comes from
+  # all settings, with their sources
   klamm config describe --topic orders --all
   klamm config describe --broker 1 log.dirs num.partitions
   klamm config describe --cluster";
 
-/// Show settings that were changed, or all
+/// Show overridden settings, or all settings
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 #[command(
@@ -31,7 +31,7 @@ pub(crate) struct Describe {
     #[arg(value_name = "NAME")]
     names: Vec<String>,
 
-    /// Show those at their defaults too
+    /// Include settings that have their default value
     #[arg(short, long)]
     all: bool,
 
@@ -86,7 +86,7 @@ impl Describe {
             .find(|name| entries.iter().all(|entry| entry.name != **name));
         if let Some(name) = unknown {
             return Err(Failure::new(format!(
-                "{} has no setting {name}; --all shows those it has",
+                "{} has no setting {name}; --all shows all of its settings",
                 name_of(resource)
             )));
         }
@@ -104,7 +104,7 @@ impl Describe {
         }
         if entries.is_empty() {
             return output.line(format!(
-                "nothing was set for {}; --all shows defaults too",
+                "{} has no overridden settings; --all also shows the defaults",
                 name_of(resource)
             ));
         }

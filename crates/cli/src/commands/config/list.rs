@@ -20,7 +20,7 @@ const DENIALS: [ErrorCode; 3] = [
     ErrorCode::TOPIC_AUTHORIZATION_FAILED,
 ];
 
-/// List every setting that was changed while the cluster ran, of topics, brokers, groups and the cluster
+/// List all dynamic settings of topics, brokers, groups and the cluster
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm config list")]
 pub(crate) struct List {

@@ -12,7 +12,7 @@ use clap::Subcommand;
 
 use crate::terminal::failure::Failure;
 
-/// Show and change settings of topics, brokers, groups and cluster
+/// Show and change topic, broker, group and cluster settings
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:

@@ -14,25 +14,25 @@ use klamm_operations::units::without_unit;
 /// Exactly one of these says whose settings are meant.
 #[derive(Args, Debug)]
 #[group(id = "resource", required = true, multiple = false)]
-#[command(next_help_heading = "Whose settings (one of)")]
+#[command(next_help_heading = "Resource (choose one)")]
 pub(crate) struct Resource {
-    /// A topic's
+    /// A topic's settings
     #[arg(short, long, value_name = "NAME")]
     topic: Option<String>,
 
-    /// One broker's
+    /// One broker's settings
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     broker: Option<i32>,
 
-    /// The cluster's: defaults for all brokers
+    /// Cluster-wide defaults for all brokers
     #[arg(long)]
     cluster: bool,
 
-    /// A group's
+    /// A group's settings
     #[arg(short, long, value_name = "NAME")]
     group: Option<String>,
 
-    /// Those of a subscription to client metrics
+    /// The settings of a client metrics subscription
     #[arg(long, value_name = "NAME")]
     client_metrics: Option<String>,
 }
@@ -155,8 +155,8 @@ pub(crate) fn describe_change(alter: &AlterConfig) -> String {
         ConfigChange::Set(_) if is_secret => format!("{}=(hidden)", alter.name),
         ConfigChange::Set(value) => format!("{}={value}", alter.name),
         ConfigChange::Delete => format!("{} deleted", alter.name),
-        ConfigChange::Append(value) => format!("{} has {value} more", alter.name),
-        ConfigChange::Subtract(value) => format!("{} has {value} less", alter.name),
+        ConfigChange::Append(value) => format!("{}: appended {value}", alter.name),
+        ConfigChange::Subtract(value) => format!("{}: removed {value}", alter.name),
     }
 }
 

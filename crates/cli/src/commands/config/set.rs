@@ -15,14 +15,14 @@ Examples:
   klamm config set --cluster log.retention.ms=86400000
   klamm config set --broker 1 max.connections=5000";
 
-/// Change settings while the cluster runs; those not named stay as they are
+/// Change settings on a running cluster; other settings are left unchanged
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 #[command(
     override_usage = "klamm config set [OPTIONS] <--topic <NAME>|--cluster|…> <NAME=VALUE>..."
 )]
 pub(crate) struct Set {
-    /// Settings and their new values; times and sizes may have a unit, as 7d or 1GiB
+    /// Settings and their new values; times and sizes may have a unit, such as 7d or 1GiB
     #[arg(required = true, value_name = "NAME=VALUE", value_parser = key_value)]
     settings: Vec<(String, String)>,
 

@@ -19,13 +19,13 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Args, Debug)]
 pub(crate) struct Api {
-    /// Any worker of the cluster, with user:password@ if it asks for them [env: KLAMM_CONNECT_URL]
-    /// [default: the profile's, or http://127.0.0.1:8083]
+    /// Any Connect worker in the cluster, with user:password@ if it requires authentication [env:
+    /// KLAMM_CONNECT_URL] [default: the profile's, or http://127.0.0.1:8083]
     #[arg(long)]
     #[allow(rustdoc::bare_urls, reason = "a help text")]
     url: Option<String>,
 
-    /// An OAuth token, for a worker that checks rights [env: KLAMM_CONNECT_TOKEN]
+    /// An OAuth token, for a worker that enforces ACLs [env: KLAMM_CONNECT_TOKEN]
     #[arg(long)]
     token: Option<String>,
 
@@ -128,7 +128,8 @@ impl Api {
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {
     if ["", ".", ".."].contains(&name) || name.contains(['/', '%', '\\']) {
         return Err(Failure::usage(format!(
-            "'{name}' cannot be a name in a URL: it needs more than dots, and no /, % or \\"
+            "'{name}' cannot be used as a name in a URL: it must not consist only of dots, or contain /, \
+             % or \\"
         )));
     }
     Ok(())

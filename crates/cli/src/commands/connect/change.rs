@@ -18,7 +18,7 @@ struct Described {
     #[arg(value_name = "FILE", required_unless_present = "set")]
     files: Vec<PathBuf>,
 
-    /// A connector setting, which overrides the files; with enough of them, no file is needed
+    /// A connector setting that overrides the files; a connector can also be defined with this option alone
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 
@@ -132,11 +132,11 @@ pub(super) struct Create {
     #[command(flatten)]
     described: Described,
 
-    /// Replace the settings of a connector that exists
+    /// Replace the settings if the connector already exists
     #[arg(long)]
     replace: bool,
 
-    /// Create them stopped, so that their offsets can be set first
+    /// Create the connectors in the stopped state, so that their offsets can be set first
     #[arg(long)]
     stopped: bool,
 }
@@ -263,7 +263,7 @@ pub(super) struct Restart {
     #[command(flatten)]
     named: Named,
 
-    /// Only the parts that have failed
+    /// Restart only failed connectors and tasks
     #[arg(long)]
     only_failed: bool,
 

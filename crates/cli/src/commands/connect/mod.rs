@@ -18,9 +18,9 @@ use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 Examples:
-  # a worker on 127.0.0.1:8083; workers with one group.id share the work
+  # a worker on 127.0.0.1:8083; workers with the same group.id share the work
   klamm connect
-  # a Kafka Connect worker's file, as it is
+  # use an existing Kafka Connect worker configuration
   klamm connect --config connect-distributed.properties
   klamm connect create lines.properties
   klamm connect list
@@ -71,8 +71,8 @@ enum ConnectCommand {
 
 impl Connect {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let runtime =
-            tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
+        let runtime = tokio::runtime::Runtime::new()
+            .context(|| "cannot start the runtime threads".to_owned())?;
         let mut output = Output::stdout();
         let outcome = runtime.block_on(self.dispatch(&mut output));
         // A source may be blocked in a read of standard input.
@@ -122,7 +122,7 @@ impl Connect {
                 }
                 caution.confirm(|| {
                     format!(
-                        "These connectors are deleted with their settings:{}",
+                        "These connectors will be deleted with their settings:{}",
                         listed(&named.names)
                     )
                 })?;

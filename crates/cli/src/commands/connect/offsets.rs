@@ -26,11 +26,11 @@ pub(super) struct Offsets {
     #[arg(long, group = "action")]
     json: bool,
 
-    /// Set the offsets that this file has, in the form that --json prints
+    /// Set the offsets from this file, in the format that --json prints
     #[arg(long, value_name = "FILE", group = "action")]
     alter: Option<PathBuf>,
 
-    /// Delete all offsets, so that the connector begins again
+    /// Delete all offsets, so that the connector starts from the beginning
     #[arg(long, group = "action")]
     reset: bool,
 
@@ -62,8 +62,12 @@ impl Offsets {
         if method != "GET" {
             // An unknown connector fails here, before the question. `confirm` ends a dry run.
             self.api.get(&["connectors", &self.connector]).await?;
-            self.caution
-                .confirm(|| format!("Connector {} loses its present offsets.", self.connector))?;
+            self.caution.confirm(|| {
+                format!(
+                    "Connector {} will lose its current offsets.",
+                    self.connector
+                )
+            })?;
         }
 
         let no_query = "";

@@ -86,7 +86,7 @@ pub(super) struct Describe {
     /// The connector's name
     connector: String,
 
-    /// Print JSON, passwords included; `create` reads it
+    /// Print JSON, including passwords; `create` accepts this format
     #[arg(long)]
     json: bool,
 
@@ -184,7 +184,7 @@ pub(super) struct Plugins {
     /// A plug-in whose settings to show
     plugin: Option<String>,
 
-    /// Converters, transforms and predicates too
+    /// Also list converters, transforms and predicates
     #[arg(long, conflicts_with = "plugin")]
     all: bool,
 

@@ -31,11 +31,11 @@ pub(super) struct WorkerOptions {
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 
-    /// The address of the REST API [default: that of the settings, or 127.0.0.1:8083]
+    /// The address of the REST API [default: from the settings, or 127.0.0.1:8083]
     #[arg(short, long, value_name = "HOST:PORT")]
     listen: Option<String>,
 
-    /// Brokers to learn the cluster from [env: KLAMM_BOOTSTRAP] [default: 127.0.0.1:9092]
+    /// Bootstrap servers [env: KLAMM_BOOTSTRAP] [default: 127.0.0.1:9092]
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
 
@@ -43,7 +43,7 @@ pub(super) struct WorkerOptions {
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// Offer the exec connectors: anyone who may create a connector can then run programs as this user
+    /// Enable the exec connectors: anyone who may create a connector can then run programs as this user
     #[arg(long)]
     allow_exec: bool,
 }
@@ -53,7 +53,7 @@ pub(super) struct WorkerOptions {
 #[command(after_help = "\
 Examples:
   klamm connect run lines.properties copy.json
-  # as connect-standalone.sh takes them
+  # the same arguments as connect-standalone.sh
   klamm connect run worker.properties lines.properties
 
 Source offsets are kept in ./connect.offsets (offset.storage.file.filename).")]

@@ -100,7 +100,7 @@ impl Settings {
                     .map(|nearest| format!("; did you mean {nearest}?"))
                     .unwrap_or_default();
                 return Err(Failure::new(format!(
-                    "{}: this file cannot have the setting {name}{hint}",
+                    "{}: the setting {name} is not allowed in this file{hint}",
                     place()
                 )));
             }

@@ -24,21 +24,21 @@ Examples:
   # on http://127.0.0.1:8080, for the broker on 127.0.0.1:9092
   klamm console
   klamm console --registry http://127.0.0.1:8081 --connect http://127.0.0.1:8083
-  # every visitor logs in as a Kafka user
+  # every user logs in with their own Kafka credentials
   klamm console -b kafka-1:9093 --property security.protocol=SASL_SSL
-  # the clusters of all your profiles, each with its stored login
+  # the clusters of all your profiles, using their stored credentials
   klamm console --all-profiles --no-login
-  # two clusters with single sign-on, below a path of a reverse proxy
+  # two clusters with single sign-on, under a reverse proxy path
   klamm console --cluster eu=eu.properties --cluster us=us.properties \\
     --oidc oidc.properties --public-url https://ops.example.com/kafka
-  # inside the broker instead
+  # run it inside the broker instead
   klamm start --set klamm.console.listener=127.0.0.1:8080";
 
-/// Run the web console beside any Kafka cluster
+/// Run the web console for any Kafka cluster
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Console {
-    /// The address to serve on
+    /// The address to listen on
     #[arg(short, long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS)]
     listen: String,
 
@@ -46,7 +46,7 @@ pub(crate) struct Console {
     #[arg(long, value_name = "FILE")]
     tls: Option<PathBuf>,
 
-    /// A name under which browsers may open the console, beside localhost and IP addresses
+    /// A host name that browsers may use for the console, in addition to localhost and IP addresses
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
 
@@ -58,27 +58,27 @@ pub(crate) struct Console {
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
 
-    /// A Connect worker, with user:password@ if it asks for them [env: KLAMM_CONNECT_URL]
+    /// A Connect worker, with user:password@ if it requires authentication [env: KLAMM_CONNECT_URL]
     #[arg(long, value_name = "URL")]
     connect: Option<String>,
 
-    /// Give a visitor's password to a registry or a Connect worker that asks for a login
+    /// Forward the user's password to a schema registry or Connect worker that requires authentication
     #[arg(long, conflicts_with = "no_login")]
     pass_password: bool,
 
-    /// Mask fields of records by the rules in this properties file
+    /// Mask record fields using the rules in this properties file
     #[arg(long, value_name = "FILE")]
     masks: Option<PathBuf>,
 
-    /// Refuse every change
+    /// Reject all changes
     #[arg(long)]
     read_only: bool,
 
-    /// Ask for no login: every visitor acts with the credentials of the profile or of --command-config
+    /// Disable login: every user acts with the credentials of the profile or of --command-config
     #[arg(long)]
     no_login: bool,
 
-    /// Let visitors log in by OpenID Connect, with the klamm.console.oidc.* settings of this file
+    /// Let users log in with OpenID Connect, using the klamm.console.oidc.* settings in this file
     #[arg(
         long,
         value_name = "FILE",
@@ -87,7 +87,7 @@ pub(crate) struct Console {
     )]
     oidc: Option<PathBuf>,
 
-    /// The address at which browsers open the console behind a reverse proxy, with its path
+    /// The console's public URL behind a reverse proxy, including its path
     #[arg(long, value_name = "URL")]
     public_url: Option<String>,
 
@@ -177,11 +177,11 @@ impl Console {
         config.connect_url = self.worker_url(&self.connection)?;
 
         if !self.cluster.is_empty() && (config.registry.is_some() || config.connect_url.is_some()) {
-            let remedy =
-                "put klamm.console.registry.url and klamm.console.connect.url into its file";
-            let flags = "--registry and --connect, or their environment variables, or a profile's,";
+            let remedy = "set klamm.console.registry.url and klamm.console.connect.url in each cluster's file";
+            let flags =
+                "--registry and --connect (from options, environment variables or a profile)";
             return Err(Failure::usage(format!(
-                "{flags} do not say which --cluster they are for; {remedy}"
+                "{flags} cannot be combined with --cluster; {remedy}"
             )));
         }
         Ok(())
@@ -208,7 +208,7 @@ impl Console {
 
         if clusters.is_empty() {
             return Err(Failure::new(
-                "there is no profile; klamm profile create makes one",
+                "no profiles exist; create one with klamm profile create",
             ));
         }
         Ok(clusters)
@@ -261,8 +261,7 @@ fn access(security: &SecuritySettings) -> Result<Access, Failure> {
     };
 
     if mechanisms.is_empty() {
-        let remedy =
-            "use --oidc, or add --no-login to let every visitor act with these credentials";
+        let remedy = "use --oidc, or add --no-login to let every user act with these credentials";
         return Err(Failure::usage(format!(
             "the console's login needs PLAIN or SCRAM; {remedy}"
         )));

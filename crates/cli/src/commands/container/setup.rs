@@ -22,7 +22,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
 pub(super) struct SetupOptions {
-    /// A file of klamm apply, which is applied before the node is ready; give it to one node only
+    /// A definitions file (see klamm apply) to apply before the node is ready; set it on one node only
     #[arg(long, value_name = "FILE", env = "KLAMM_APPLY")]
     apply: Option<PathBuf>,
 
@@ -55,7 +55,7 @@ impl Setup {
         let lacking = |problem: &str| Failure::usage(format!("{} {problem}", path.display()));
         if !loaded.node.roles.broker {
             return Err(lacking(
-                "needs a broker, and this node is only a controller",
+                "requires a broker, but this node is a dedicated controller",
             ));
         }
 
@@ -64,7 +64,7 @@ impl Setup {
             // The registry in `confluent.schema.registry.url` overrides one that runs inside this node.
             let named = loaded.layers.text(validation::URL).map(str::to_owned);
             let url = named.or(registry::url_of_own(&loaded.layers)).ok_or_else(|| {
-                lacking("has schemas; give the node a registry with KAFKA_KLAMM_REGISTRY_LISTENER=0.0.0.0:8081")
+                lacking("has schemas; enable the node's registry with KAFKA_KLAMM_REGISTRY_LISTENER=0.0.0.0:8081")
             })?;
             registry =
                 Some(klamm_registry::Client::new(&url).context(|| "the registry".to_owned())?);
@@ -73,7 +73,8 @@ impl Setup {
         let mut worker = None;
         if stack.needs_worker() {
             let url = options.connect.clone().ok_or_else(|| {
-                lacking("has connectors; name their worker in KLAMM_CONNECT_URL, or run klamm dev, which has one")
+                lacking("has connectors; specify a Connect worker in KLAMM_CONNECT_URL, or run klamm dev, which \
+                 includes one")
             })?;
             worker = Some(Api::at(url, /* token */ None));
         }

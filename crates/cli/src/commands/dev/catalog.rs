@@ -16,7 +16,7 @@ pub(super) type Serving = Pin<Box<dyn Future<Output = Infallible> + Send>>;
 impl Dev {
     /// Returns the catalog's address and its server. `None` in a build without tables.
     pub(super) async fn start_catalog(&self) -> Result<Option<(String, Serving)>, Failure> {
-        let what = || "the catalog of tables (--catalog-port)".to_owned();
+        let what = || "the Iceberg catalog (--catalog-port)".to_owned();
         // Commands from before there was a catalog keep working if its port is taken.
         let wanted = self
             .catalog_port

@@ -8,7 +8,7 @@ use klamm_operations::schedules::Inbox;
 
 pub(super) async fn remove(admin: &Admin) {
     if let Err(error) = try_to_remove(admin).await {
-        tracing::warn!(target: "klamm::dev", "the start may wait for the members of the last run: {error}");
+        tracing::warn!(target: "klamm::dev", "startup may wait for group members from the last run: {error}");
     }
 }
 

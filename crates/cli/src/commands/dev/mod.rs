@@ -39,21 +39,21 @@ use crate::terminal::failure::Failure;
 const EXAMPLES: &str = "\
 Examples:
   # broker on 9092, registry on 8081, Connect on 8083, console on 8080,
-  # and the catalog of tables on 8181
+  # and the Iceberg catalog on 8181
   klamm dev
-  # with a small shop's topics, schema, group and connector, and live orders
+  # with a sample shop: topics, schema, group, connector and live orders
   klamm dev --sample
-  # with the topics, schemas, connectors and first records of a file
+  # with the topics, schemas, connectors and initial records from a file
   klamm dev --apply stack.yaml
-  # for klamm fault
+  # with fault injection, for klamm fault
   klamm dev --faults
   # in a container whose ports are published
   klamm dev --host 0.0.0.0 --data /var/lib/kafka/data
-  # for clients in other containers, which know this one as kafka
+  # for clients in other containers, which reach this one as kafka
   klamm dev --host 0.0.0.0 --advertise kafka
 
-Nothing asks for a login. Ctrl-C stops all of them, and the same command goes on
-with the same data.";
+No service requires authentication. Ctrl-C stops all services, and running the
+same command again reuses the data.";
 
 const LOOPBACK: &str = "127.0.0.1";
 /// The id of the clients in this process, which faults spare.
@@ -65,31 +65,32 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 #[derive(Args, Clone, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Dev {
-    /// Load a sample, and keep producing and consuming its records
+    /// Load sample data, and keep producing and consuming its records
     #[arg(long)]
     sample: bool,
 
-    /// A file of klamm apply, which is applied at each start, before everything is ready
+    /// A definitions file (see klamm apply) to apply at each startup, before the services are reported as ready
     #[arg(long, value_name = "FILE", env = "KLAMM_APPLY")]
     apply: Option<PathBuf>,
 
-    /// Turn faults on demand on; see klamm fault
+    /// Enable fault injection; see klamm fault
     #[arg(long)]
     faults: bool,
 
-    /// The folder for all data
+    /// The directory for all data
     #[arg(short, long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     data: PathBuf,
 
-    /// The address that all parts listen on
+    /// The address that all services listen on
     #[arg(long, value_name = "ADDRESS", default_value = LOOPBACK)]
     host: String,
 
-    /// The name under which clients reach this machine [default: --host, or 127.0.0.1 for all addresses]
+    /// The host name that clients use to reach this machine [default: --host, or 127.0.0.1 if listening on all
+    /// addresses]
     #[arg(long, value_name = "HOST")]
     advertise: Option<String>,
 
-    /// The broker's port; 0 takes a free one, as for the other ports
+    /// The broker's port; for this and the other ports, 0 picks a free one
     #[arg(short, long, default_value_t = 9092)]
     port: u16,
 
@@ -105,7 +106,7 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     console_port: u16,
 
-    /// The port of the catalog of tables [default: 8181; a free one if that is taken or --port is not 9092]
+    /// The port of the Iceberg catalog [default: 8181; a free one if that is taken or --port is not 9092]
     #[arg(long, value_name = "PORT")]
     catalog_port: Option<u16>,
 
@@ -113,7 +114,7 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "PORT")]
     rest_port: Option<u16>,
 
-    /// The port of the API of faults
+    /// The port of the fault injection API
     #[arg(long, value_name = "PORT", default_value_t = fault::DEFAULT_PORT, requires = "faults")]
     faults_port: u16,
 
@@ -171,8 +172,8 @@ impl Dev {
                 started = port => started.ok().flatten(),
             };
             // A broker that cannot start has its own failure, which overrides this one.
-            let (port, schemas) =
-                started.ok_or_else(|| Failure::new("klamm dev needs a listener PLAINTEXT"))?;
+            let (port, schemas) = started
+                .ok_or_else(|| Failure::new("klamm dev requires a listener named PLAINTEXT"))?;
 
             let surroundings = Surroundings {
                 broker: HostPort {
@@ -188,7 +189,11 @@ impl Dev {
 
         drop(stop);
         node.join()
-            .unwrap_or_else(|_| Err(Failure::new("the broker ended without a reason")))
+            .unwrap_or_else(|_| {
+                Err(Failure::new(
+                    "the broker stopped without reporting a reason",
+                ))
+            })
             .and(served)
     }
 
@@ -196,7 +201,7 @@ impl Dev {
         // The broker would read the path as a list, and write into a folder for each piece.
         if self.data.to_string_lossy().contains(',') {
             return Err(Failure::usage(
-                "--data takes one folder, whose path has no comma",
+                "--data must be a single directory without a comma in its path",
             ));
         }
 
@@ -248,7 +253,8 @@ impl Dev {
         ];
         if services.contains(&Some(controller_port)) {
             return Err(Failure::new(format!(
-                "the controller takes port {controller_port}, the one after --port; give the service another"
+                "the controller uses port {controller_port}, the one after --port; choose another port \
+                 for the service"
             )));
         }
         Ok(())

@@ -49,7 +49,8 @@ impl<'a> OwnTopics<'a> {
             };
 
             note(&format!(
-                "topic {name} has cleanup.policy={policy}, which would lose a service's state; setting compact"
+                "topic {name} has cleanup.policy={policy}, which would lose a service's state; changing \
+                 it to compact"
             ));
             let change = AlterConfig {
                 name: "cleanup.policy".to_owned(),

@@ -96,7 +96,7 @@ impl Dev {
                 return lost.map(drop);
             };
             note(&format!(
-                "topic {topic} was deleted, so the services start again without what it held"
+                "topic {topic} was deleted; restarting the services without its data"
             ));
             began = Instant::now();
             running.stop(RESTART_STOP_TIME_MAX).await;
@@ -182,7 +182,7 @@ impl Dev {
         // which disables its branch.
         tokio::select! {
             topic = topics.deletion(&present) => Ok(topic),
-            failed = console.serve() => match failed.context(|| "the console cannot serve".to_owned())? {},
+            failed = console.serve() => match failed.context(|| "cannot start the console".to_owned())? {},
             Some(never) = async { Some(catalog?.await) } => match never {},
             // The registry may notice the loss of its topic first.
             error = registry.failed() => topics.deleted(&present).await.ok_or_else(|| Failure::new(error.to_string())),

@@ -80,7 +80,7 @@ pub(super) async fn write(admin: &Admin, report: &Report, path: &Path) -> Result
             Ok(Err(failure)) => failure.to_string(),
             Err(_) => "timed out".to_owned(),
         };
-        note(&format!("the bundle lacks {name}.json: {error}"));
+        note(&format!("the bundle is missing {name}.json: {error}"));
         (name, json!({ "error": error }))
     });
     let mut documents = join_all(collected).await;

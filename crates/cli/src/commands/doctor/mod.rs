@@ -28,7 +28,7 @@ The exit code is 1 if a finding is critical or a warning.
 
 Examples:
   klamm doctor
-  # watch disks and groups for a while; Apache Kafka remembers neither
+  # watch disks and groups for a while; Apache Kafka keeps no history of them
   klamm doctor --sample 1m
   klamm doctor --max-lag 30s --skip single-replica --json
   # collect the cluster's state for a bug report
@@ -38,19 +38,19 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Doctor {
-    /// A group is behind if its oldest unread record is older [default: 5m]
+    /// Report a group as lagging if its oldest unconsumed record is older than this [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     max_lag: Option<i64>,
 
-    /// A transaction is reported if it has been open for longer [default: 15m]
+    /// Report transactions that have been open for longer than this [default: 15m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     max_transaction: Option<i64>,
 
-    /// Watch the growth of disks and the members of groups for this long
+    /// Watch disk growth and group membership for this long
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     sample: Option<i64>,
 
-    /// Leave out the findings of these checks, which are named in brackets; several are separated by commas
+    /// Comma-separated checks to skip; each finding shows its check's name in brackets
     #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = PossibleValuesParser::new(doctor::checks()), hide_possible_values = true)]
     skip: Vec<String>,
 
@@ -86,7 +86,11 @@ impl Doctor {
         report
             .findings
             .retain(|finding| !self.skip.iter().any(|check| check == finding.check));
-        show(&report, self.json, "Nothing is wrong in what was checked.")?;
+        show(
+            &report,
+            self.json,
+            "No problems were found in what was checked.",
+        )?;
 
         match report
             .findings
@@ -96,7 +100,7 @@ impl Doctor {
         {
             0 => Ok(()),
             count => Err(Failure::new(format!(
-                "{} to act on",
+                "found {} to address",
                 counted(count as u64, "finding")
             ))),
         }

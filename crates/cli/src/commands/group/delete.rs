@@ -9,7 +9,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::question::{Caution, listed};
 
-/// Delete groups without members, and their offsets
+/// Delete empty groups and their offsets
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm group delete billing")]
 pub(crate) struct Delete {
@@ -37,7 +37,7 @@ impl Delete {
         }
         self.caution.confirm(|| {
             format!(
-                "These groups are deleted with their offsets:{}",
+                "These groups will be deleted with their offsets:{}",
                 listed(&self.groups)
             )
         })?;

@@ -16,16 +16,16 @@ Examples:
   klamm group delete-offsets billing --topic orders
   klamm group delete-offsets billing --topic orders:0,2-4
 
-A group that still reads the topic has to stop first.";
+Stop the group's consumers of the topic first.";
 
-/// Delete what a group has committed for some topics
+/// Delete a group's committed offsets for specific topics
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DeleteOffsets {
     /// Name of the group
     group: String,
 
-    /// A topic, or some partitions of one, as orders:0,2-4; may be repeated
+    /// A topic, or some partitions of one, such as orders:0,2-4; may be repeated
     #[arg(short, long, value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required = true)]
     topic: Vec<TopicPartitions>,
 
@@ -45,14 +45,14 @@ impl DeleteOffsets {
         chosen.retain(|name| self.is_chosen(name));
         if chosen.is_empty() {
             return Err(Failure::new(format!(
-                "group {} has no offsets there",
+                "group {} has no committed offsets for these partitions",
                 self.group
             )));
         }
 
         self.caution.confirm(|| {
             format!(
-                "Group {} forgets its offsets of:{}",
+                "The committed offsets of group {} will be deleted for:{}",
                 self.group,
                 listed(&chosen)
             )

@@ -19,15 +19,16 @@ const EXAMPLES: &str = "\
 Examples:
   # offsets and lag of every partition
   klamm group describe billing
-  # who is in it, and has which partitions
+  # members and their assigned partitions
   klamm group describe billing --members
   # all groups
   klamm group describe --json
 
-BEHIND is the age of the oldest record that the group has yet to read. It needs
-the right to read the topic. For a share group, a further table shows the
-records that run, wait for a retry, or wait for their dead letter. A narrow
-terminal leaves out MEMBER, HOST and CLIENT, which --members shows.";
+BEHIND is the age of the oldest record that the group has not consumed yet. It
+requires READ permission on the topic. For a share group, another table shows
+the records that are in flight, waiting for a retry, or waiting to be written
+to the dead-letter topic. On a narrow terminal, MEMBER, HOST and CLIENT are
+omitted; --members shows them.";
 
 /// Show a group's offsets and lag, or its members
 #[derive(Args, Debug)]

@@ -18,11 +18,11 @@ use crate::terminal::table::Table;
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm group list\n  klamm group list --lag --state Stable")]
 pub(crate) struct List {
-    /// Only groups in these states, as Stable or Empty; several are separated by commas
+    /// Only groups in these comma-separated states, such as Stable or Empty
     #[arg(long, value_name = "STATE", value_delimiter = ',')]
     state: Vec<String>,
 
-    /// Only groups of these types; several are separated by commas
+    /// Only groups of these comma-separated types
     #[arg(
         long = "type",
         alias = "group-type",
@@ -33,7 +33,7 @@ pub(crate) struct List {
     #[arg(value_parser = ["classic", "consumer", "share", "streams"])]
     types: Vec<String>,
 
-    /// With the lag in records and in time, the group that is furthest behind first
+    /// Show consumer lag in records and in time, sorted with the largest lag first
     #[arg(long)]
     lag: bool,
 

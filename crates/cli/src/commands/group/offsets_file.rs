@@ -24,7 +24,7 @@ pub(super) fn parse(text: &str, group: &str) -> Result<BTreeMap<TopicPartition, 
 
         let (partition, offset) = entry(cells).ok_or_else(|| {
             format!(
-                "line {} is '{line}', but should be a topic, a partition and an offset, as orders,0,42",
+                "line {} is '{line}', but should be a topic, a partition and an offset, such as orders,0,42",
                 at + 1
             )
         })?;

@@ -28,28 +28,28 @@ Examples:
   klamm group reset-offsets billing --all-topics --execute \\
       --to-datetime 2026-03-31T18:00:00Z
   klamm group reset-offsets billing --topic orders:0,3-5 --shift-by -100
-  # keep the offsets of today, and go back to them later
+  # save the current offsets, and restore them later
   klamm group reset-offsets billing --all-topics --to-current --export > today
   klamm group reset-offsets billing --from-file today --execute
 
 The group must have no members: stop its consumers first.";
 
-/// Move the offsets of a group without members: print the plan, or carry it out
+/// Reset the offsets of an inactive group
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, override_usage = "klamm group reset-offsets <GROUP> <--topic <TOPIC>|--all-topics|--from-file <FILE>> <WHERE TO> [OPTIONS]")]
 pub(crate) struct ResetOffsets {
     /// Name of the group
     group: String,
 
-    /// A topic, or some partitions of one, as orders:0,2-4; may be repeated
+    /// A topic, or some partitions of one, such as orders:0,2-4; may be repeated
     #[arg(short, long, value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present_any = ["all_topics", "from_file"])]
     topic: Vec<TopicPartitions>,
 
-    /// All topics the group has offsets for
+    /// All topics for which the group has committed offsets
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -77,17 +77,17 @@ pub(crate) struct ResetOffsets {
 
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
-#[command(next_help_heading = "Where to (one of)")]
+#[command(next_help_heading = "Target offset (choose one)")]
 struct TargetArgs {
-    /// The oldest records there are
+    /// The earliest available offset
     #[arg(long)]
     to_earliest: bool,
 
-    /// The end: only what arrives from now on
+    /// The latest offset, so that only new records are consumed
     #[arg(long)]
     to_latest: bool,
 
-    /// Where the offsets are; the end for partitions without one
+    /// The current offset, or the latest offset for partitions without one
     #[arg(long)]
     to_current: bool,
 
@@ -95,15 +95,15 @@ struct TargetArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
 
-    /// The first record at or after a time; UTC unless it names a zone
+    /// The first record at or after this time; UTC unless a time zone is given
     #[arg(long, value_name = "TIME", value_parser = recent_time)]
     to_datetime: Option<i64>,
 
-    /// The first record not older than this, as 2h, 7d or PT2H
+    /// The first record not older than this, such as 2h, 7d or PT2H
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     by_duration: Option<i64>,
 
-    /// So many records forwards, or backwards with -N
+    /// Shift the offsets forwards by N, or backwards with -N
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
 
@@ -158,7 +158,7 @@ impl ResetOffsets {
                     partition, after, ..
                 } = reset;
                 note(&format!(
-                    "{partition} does not reach to {wanted}: its offset is {after} then"
+                    "offset {wanted} is out of range for {partition}; using {after} instead"
                 ));
             }
         }
@@ -174,7 +174,7 @@ impl ResetOffsets {
                     format!("{}: {} -> {}", reset.partition, before(reset), reset.after)
                 });
                 format!(
-                    "The offsets of group {} are overwritten:{}",
+                    "The offsets of group {} will be overwritten:{}",
                     self.group,
                     listed(resets)
                 )
@@ -210,7 +210,7 @@ impl ResetOffsets {
             let hint =
                 nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
             note(&format!(
-                "there is no group {} yet: --execute makes it{hint}",
+                "group {} does not exist yet: --execute creates it{hint}",
                 self.group
             ));
         }
@@ -226,7 +226,7 @@ impl ResetOffsets {
         if self.all_topics {
             if committed.is_empty() {
                 return Err(Failure::new(format!(
-                    "group {} has no offsets; name topics with --topic",
+                    "group {} has no offsets; specify topics with --topic",
                     self.group
                 )));
             }

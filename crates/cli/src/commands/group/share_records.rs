@@ -29,14 +29,15 @@ pub(crate) fn print(output: &mut Output, states: &States) -> Result<(), Failure>
         return Ok(());
     }
     output.line(format!(
-        "{ready} ready, {running} running, {waiting} waiting for a retry, {unwritten} for their dead letter"
+        "{ready} ready, {running} running, {waiting} waiting for a retry, {unwritten} waiting to be \
+         dead-lettered"
     ))?;
     print_ranges(output, states)?;
 
     for (partition, state) in states {
         if let Some(problem) = &state.dead_letter_problem {
             output.line(format!(
-                "dead letters of {partition} are not written: {}",
+                "cannot write the dead-letter records of {partition}: {}",
                 printable(problem)
             ))?;
         }

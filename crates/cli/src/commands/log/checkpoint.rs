@@ -16,7 +16,7 @@ const SIZE_MAX: u64 = 64 * 1024 * 1024;
 pub(crate) fn dump(report: &mut Report, path: &Path) -> Result<(), Failure> {
     let content = read_file(&RealDisk, path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
     let Ok(text) = str::from_utf8(&content) else {
-        return report.problem("this is no text");
+        return report.problem("not a text file");
     };
 
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -46,7 +46,7 @@ fn entries(text: &str) -> Result<Vec<&str>, String> {
         None => return Ok(Vec::new()),
         other => {
             return Err(format!(
-                "the version is '{}', not 0",
+                "expected version 0, found '{}'",
                 other.unwrap_or_default()
             ));
         }
@@ -57,10 +57,7 @@ fn entries(text: &str) -> Result<Vec<&str>, String> {
     if count.parse() == Ok(entries.len()) {
         Ok(entries)
     } else {
-        Err(format!(
-            "there should be {count} entries, but there are {}",
-            entries.len()
-        ))
+        Err(format!("expected {count} entries, found {}", entries.len()))
     }
 }
 

@@ -15,23 +15,24 @@ use crate::terminal::output::Output;
 
 const EXAMPLES: &str = "\
 Examples:
-  # everything of a partition
+  # all files of a partition
   klamm log dump klamm-data/orders-0
   klamm log dump klamm-data/orders-0/00000000000000000000.log --records
   # groups and offsets, decoded
   klamm log dump klamm-data/__consumer_offsets-12 --records
-  # is a broker's data sound?
+  # check a broker's data for corruption
   klamm log dump klamm-data --verify > /dev/null
 
-Reads .log .index .timeindex .txnindex .snapshot .checkpoint files, the text
-files of offsets and epochs, and folders of all these. Nothing is changed. The
-broker may be running, but then the last batch may still be incomplete.";
+Reads .log, .index, .timeindex, .txnindex, .snapshot and .checkpoint files,
+offset and epoch checkpoint files, and directories that contain them. Nothing
+is changed. The broker may be running, but the last batch may then be
+incomplete.";
 
-/// Print what is in the files of partitions, Klamm's or Kafka's
+/// Print the contents of Klamm or Kafka partition files
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Dump {
-    /// Files, or folders with all that is in them
+    /// Files, or directories whose files should all be printed
     #[arg(required = true, value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
 
@@ -39,15 +40,15 @@ pub(crate) struct Dump {
     #[arg(short, long)]
     records: bool,
 
-    /// Check checksums and records; for a folder, also that its files agree with each other
+    /// Verify checksums and records; for a directory, also check that its files are consistent
     #[arg(long)]
     verify: bool,
 
-    /// Print a line of JSON for each line
+    /// Print each line as a JSON object
     #[arg(long)]
     json: bool,
 
-    /// The kind of the records, if the name of the folder does not say it
+    /// The record type, if it cannot be inferred from the directory name
     #[arg(long, value_name = "KIND")]
     decode_as: Option<Contents>,
 }
@@ -75,7 +76,7 @@ impl Dump {
         match Format::of_file(path) {
             Some(format) => self.dump_file(report, path, format, self.depth(path, self.verify)),
             None => Err(Failure::usage(format!(
-                "{} is no file this command knows; see klamm help log dump for those it does",
+                "{} is not a supported file type; klamm help log dump lists the supported types",
                 path.display()
             ))),
         }

@@ -74,8 +74,8 @@ impl Report {
             return Ok(());
         };
         self.line(format!(
-            "{} has a journal, so its node runs or has not stopped cleanly. The next start restores the ends of its \
-             segments; delete nothing before that.",
+            "{} has a journal, so its node is running or has not stopped cleanly. The next startup \
+             restores the ends of its segments; do not delete anything before then.",
             directory.display()
         ))
     }
@@ -96,10 +96,10 @@ impl Report {
         match self.problems {
             0 => Ok(()),
             1 => Err(Failure::new(
-                "1 thing is wrong in these files; see the line that begins with WRONG",
+                "found 1 problem in these files; see the line that begins with WRONG",
             )),
             count => Err(Failure::new(format!(
-                "{count} things are wrong in these files; see the lines that begin with WRONG"
+                "found {count} problems in these files; see the lines that begin with WRONG"
             ))),
         }
     }

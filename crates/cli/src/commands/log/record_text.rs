@@ -15,7 +15,7 @@ use klamm_protocol::remote_log_record::RemoteLogRecord;
 /// What the records of a file are.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(crate) enum Contents {
-    /// Keys and values as text, or hexadecimal where they are none
+    /// Keys and values as text, or in hexadecimal if they are binary
     Plain,
     /// Groups and offsets: __consumer_offsets
     Offsets,

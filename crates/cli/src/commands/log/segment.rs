@@ -89,7 +89,7 @@ fn dump_entry(report: &mut Report, entry: &BatchEntry, expected: &mut i64) -> Re
     })?;
     if entry.base_offset < *expected {
         report.problem(format!(
-            "offset {} comes after offset {}",
+            "offset {} is out of order: it follows offset {}",
             entry.base_offset,
             *expected - 1
         ))?;

@@ -33,24 +33,25 @@ use crate::terminal::topic_patterns::topics_matching;
 
 const EXAMPLES: &str = "\
 Examples:
-  # the folders of a stopped broker
+  # the log directories of a stopped broker
   klamm log verify klamm-data
   # all remote segments of a running cluster, or those of some topics
   klamm log verify --remote --config server.properties
   klamm log verify --remote --config server.properties orders '^payments-'
 
---remote takes the list of segments from the cluster and downloads each from the
-store. Nothing is changed. The exit code is 1 if a line begins with WRONG.";
+With --remote, the command gets the segment list from the cluster and downloads
+each segment from the object store. Nothing is changed. The exit code is 1 if
+any line begins with WRONG.";
 
 /// Check checksums, offsets and indexes of partitions, on disk or in tiered storage
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Verify {
-    /// Folders; with --remote, names of topics or ^PATTERN, and all topics if none is given
+    /// Directories; with --remote, topic names or ^PATTERN (all topics if omitted)
     #[arg(value_name = "DIR|TOPIC", required_unless_present = "remote")]
     names: Vec<String>,
 
-    /// Check the remote store
+    /// Check the segments in tiered storage
     #[arg(long)]
     remote: bool,
 
@@ -62,7 +63,7 @@ pub(crate) struct Verify {
     #[arg(short, long, value_name = "NAME=VALUE", requires = "remote")]
     set: Vec<String>,
 
-    /// Print a line of JSON for each line
+    /// Print each line as a JSON object
     #[arg(long)]
     json: bool,
 
@@ -78,7 +79,9 @@ impl Verify {
         } else {
             for folder in &self.names {
                 if verify_below(&mut report, Path::new(folder))? == 0 {
-                    return Err(Failure::new(format!("{folder} holds no partition's files")));
+                    return Err(Failure::new(format!(
+                        "{folder} contains no partition files"
+                    )));
                 }
                 report.note_journal(Path::new(folder))?;
             }
@@ -94,7 +97,7 @@ impl Verify {
         };
         let config = RemoteConfig::new(&load(&options).map_err(all_problems)?.layers);
         let store = klamm_remote::open(&config)
-            .context(|| "--config and --set name no store".to_owned())?;
+            .context(|| "neither --config nor --set specifies a remote store".to_owned())?;
 
         let admin = self.connection.admin()?;
         let mut partitions = BTreeMap::new();
@@ -253,7 +256,7 @@ impl Remote<'_> {
         }
 
         let text = format!(
-            "{name}: {count} sound remote segments, {}",
+            "{name}: {count} intact remote segments, {}",
             shown_bytes(bytes)
         );
         report.entry(text, || {

@@ -19,30 +19,30 @@ use crate::terminal::question::Consent;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-A cluster is not healthy until its lost offsets are accepted. If a repair waits
-for a broker, this command gives those offsets up: consumers then pass over
-them, and the replica does not fetch them when that broker returns.
+A cluster is reported as unhealthy until its lost offsets are accepted. If a
+repair is waiting for a broker, this command abandons those offsets: consumers
+skip them, and the replica does not fetch them when that broker returns.
 
 Examples:
   klamm partition accept-loss --all
   klamm partition accept-loss orders:2 --execute";
 
 const GIVING_UP: &str =
-    "A repair that waits is ended for good, although the records may still exist.";
+    "Any pending repair will be abandoned permanently, even though the records may still exist.";
 
-/// Accept that offsets are lost, or end a repair that waits for a broker
+/// Accept that offsets are lost, or abandon a repair that is waiting for a broker
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct AcceptLoss {
-    /// Topics, ^PATTERN, or some partitions of a topic as orders:0,2-4
+    /// Topics, ^PATTERN, or some partitions of a topic, such as orders:0,2-4
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present = "all")]
     partitions: Vec<TopicPartitions>,
 
-    /// All partitions with lost offsets or a repair that waits
+    /// All partitions with lost offsets or a pending repair
     #[arg(short, long, conflicts_with = "partitions")]
     all: bool,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -89,7 +89,7 @@ impl AcceptLoss {
             .any(|flaw| flaw.is_lost() || flaw.is_waiting())
         {
             return Err(Failure::new(
-                "some losses are not accepted; run the command again after the repairs",
+                "some losses were not accepted; run the command again after the repairs finish",
             ));
         }
         Ok(())
@@ -102,13 +102,13 @@ impl AcceptLoss {
         is_wanted: &dyn Fn(&TopicPartition) -> bool,
     ) -> Result<(), Failure> {
         self.consent
-            .confirm(|| "These offsets stay lost.".to_owned())?;
+            .confirm(|| "These offsets will be lost permanently.".to_owned())?;
         // A person may take long to answer, and the awaited broker may have returned meanwhile.
         if self.consent.asks()
             && losses::plan(&take_survey(admin).await?, is_wanted).accepted != plan.accepted
         {
             return Err(Failure::new(
-                "the repairs have gone on meanwhile, so nothing was accepted; run the command again",
+                "the repairs progressed in the meantime, so nothing was accepted; run the command again",
             ));
         }
         Ok(losses::accept(admin, plan).await?)
@@ -117,14 +117,14 @@ impl AcceptLoss {
     fn print(&self, output: &mut Output, plan: &Plan, survey: &Survey) -> Result<(), Failure> {
         for flaw in &plan.under_repair {
             output.line(format!(
-                "left alone, because its replica is being repaired: {flaw}"
+                "skipped, because its replica is being repaired: {flaw}"
             ))?;
         }
         // A broker lists only some of many flaws, and counts the rest.
         if survey.unlisted_flaws > 0 {
             let count = survey.unlisted_flaws;
             note(&format!(
-                "the brokers list {count} further flaws once these are accepted or repaired"
+                "the brokers will list {count} more damaged ranges once these are accepted or repaired"
             ));
         }
         if plan.accepted.is_empty() {
@@ -165,13 +165,13 @@ async fn take_survey(admin: &Admin) -> Result<Survey, Failure> {
         .any(|answer| matches!(answer, Answer::Known(_)))
     {
         return Err(Failure::new(format!(
-            "no broker has told of its losses: {}",
+            "no broker reported its lost offsets: {}",
             untold.join("; ")
         )));
     }
 
     for why in &untold {
-        note(&format!("losses may be missing: {why}"));
+        note(&format!("the list of losses may be incomplete: {why}"));
     }
     Ok(copies::survey(&answers))
 }

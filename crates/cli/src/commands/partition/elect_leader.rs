@@ -16,25 +16,25 @@ use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 Examples:
-  # back to the preferred leaders after a restart
+  # restore the preferred leaders after a restart
   klamm partition elect-leader --all
   klamm partition elect-leader orders:0,3-5 payments
-  # a leader at any price: unsynced records are lost
+  # unclean election: records that the new leader lacks are lost
   klamm partition elect-leader orders:2 --unclean";
 
-/// Elect the preferred leaders of partitions, or unclean ones
+/// Run a preferred or unclean leader election
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ElectLeader {
-    /// Topics, or some partitions of them, as orders:0,2-4
+    /// Topics, or some partitions of them, such as orders:0,2-4
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present = "all")]
     partitions: Vec<TopicPartitions>,
 
-    /// All partitions that need it
+    /// All partitions that need an election
     #[arg(short, long, conflicts_with = "partitions")]
     all: bool,
 
-    /// If no in-sync replica is left, elect another; the records that it lacks are lost
+    /// If no in-sync replica is available, elect an out-of-sync one; the records that it lacks are lost
     #[arg(long)]
     unclean: bool,
 
@@ -86,13 +86,15 @@ impl ElectLeader {
         let named = |all: &str| partitions.as_ref().map_or_else(|| listed([all]), listed);
         if self.unclean {
             self.caution.confirm(|| {
-                let named = named("all without a leader");
-                format!("These partitions lose the records that their new leader lacks:{named}")
+                let named = named("all offline partitions");
+                format!(
+                    "These partitions will lose the records that their new leader lacks:{named}"
+                )
             })?;
         }
         self.caution.announce(|| {
             format!(
-                "These partitions get their preferred leader:{}",
+                "Leadership of these partitions will move to the preferred leader:{}",
                 named("all")
             )
         })?;

@@ -10,9 +10,9 @@ use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-A partition without a leader comes back when a broker of its ISR does, or one
-that is eligible. Where none of them ever will, klamm partition elect-leader
---unclean makes another replica leader, and loses records.
+An offline partition recovers when one of its in-sync or eligible leader
+replicas comes back. If none ever will, klamm partition elect-leader --unclean
+elects an out-of-sync replica, which loses records.
 
 Examples:
   klamm partition list-offline

@@ -11,7 +11,7 @@ use clap::Subcommand;
 
 use crate::terminal::failure::Failure;
 
-/// Move partitions, elect their leaders, and accept their losses
+/// Reassign partitions, elect leaders, and accept data loss
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:

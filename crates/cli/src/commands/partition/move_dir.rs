@@ -19,23 +19,23 @@ Examples:
   klamm partition move-dir orders:0,3 --broker 1 --to /disk2/kafka
   klamm partition move-dir '^logs-' --broker 1 --to /disk2/kafka --execute";
 
-/// Move replicas to another log directory of their broker
+/// Move replicas to another log directory on the same broker
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct MoveDir {
-    /// Topics, ^PATTERN, or some partitions of a topic as orders:0,2-4
+    /// Topics, ^PATTERN, or some partitions of a topic, such as orders:0,2-4
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse)]
     partitions: Vec<TopicPartitions>,
 
-    /// The broker whose replicas are meant
+    /// The broker whose replicas to move
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     broker: i32,
 
-    /// The log directory to move to, as the broker's log.dirs has it
+    /// The target log directory, as it appears in the broker's log.dirs
     #[arg(long, value_name = "DIR")]
     to: String,
 
-    /// Carry the plan out, and wait until all is moved
+    /// Execute the plan, and wait for the moves to finish
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -69,7 +69,7 @@ impl MoveDir {
 
     fn print(&self, output: &mut Output, moves: &Places) -> Result<(), Failure> {
         if moves.is_empty() {
-            return output.line("every such replica of the broker is there already");
+            return output.line("all selected replicas are already in that log directory");
         }
 
         let mut table = Table::new(&["PARTITION", "FROM", "TO"]);

@@ -20,16 +20,16 @@ const FETCH_POLL: Duration = Duration::from_millis(250);
 
 const EXAMPLES: &str = "\
 Examples:
-  # run on the new controller, with its own file
+  # run on the new controller, with its own configuration file
   klamm quorum add-voter --config server.properties
-  # from anywhere, while the controller runs
+  # from any machine, while the controller is running
   klamm quorum add-voter 4 --endpoint 10.0.0.4:9093
 
 Format the new controller with --no-initial-controllers and start it first: it
 joins as an observer, and becomes a voter when it has caught up. Add one at a
 time.";
 
-/// Make a controller that follows the quorum a voter
+/// Promote a controller from observer to voter
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct AddVoter {
@@ -37,7 +37,7 @@ pub(crate) struct AddVoter {
     #[arg(required_unless_present = "config", requires = "endpoint", value_parser = clap::value_parser!(i32).range(0..))]
     id: Option<i32>,
 
-    /// The controller's own server.properties, which says all of the rest
+    /// The controller's own server.properties, from which the other options are read
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["id", "endpoint", "directory_id"])]
     config: Option<PathBuf>,
 
@@ -53,7 +53,7 @@ pub(crate) struct AddVoter {
     #[arg(short, long, value_name = "UUID")]
     directory_id: Option<Uuid>,
 
-    /// Only say what would be done
+    /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
 
@@ -94,7 +94,7 @@ impl AddVoter {
         }
         let (Some(id), Some(endpoint)) = (self.id, &self.endpoint) else {
             return Err(Failure::usage(
-                "name the controller: its id and --endpoint, or --config",
+                "specify the controller by its id and --endpoint, or with --config",
             ));
         };
 
@@ -134,12 +134,13 @@ async fn observed_directory(admin: &Admin, id: i32) -> Result<Uuid, Failure> {
             && (is_late || !quorum.observers.iter().any(is_node))
         {
             return Err(Failure::new(format!(
-                "node {id} is a voter already; --directory-id names another disk of it"
+                "node {id} is already a voter; to add another of its disks, specify --directory-id"
             )));
         }
         if is_late {
             return Err(Failure::new(format!(
-                "node {id} does not follow the metadata log; start it first (klamm quorum describe shows who does)"
+                "node {id} is not replicating the metadata log; start it first (klamm quorum describe \
+                 lists the observers)"
             )));
         }
     }
@@ -173,7 +174,7 @@ fn voter_of_file(file: &Path) -> Result<NewVoter, Failure> {
     let Loaded { node, .. } = load(&options).map_err(all_problems)?;
     if node.advertised_controller_listeners.is_empty() {
         return Err(Failure::new(format!(
-            "{}: this node is no controller",
+            "{}: this node is not a controller",
             file.display()
         )));
     }
@@ -181,7 +182,7 @@ fn voter_of_file(file: &Path) -> Result<NewVoter, Failure> {
     let reachable = node.advertised_controller_listeners.iter().map(|listener| {
         let no_host = || {
             format!(
-                "listener {} has no host: name one in advertised.listeners",
+                "listener {} has no host: specify one in advertised.listeners",
                 listener.name
             )
         };
@@ -205,9 +206,9 @@ fn directory_id(directory: &Path) -> Result<Uuid, Failure> {
     let path = directory.join("meta.properties");
     let shown = path.display();
     let bytes =
-        std::fs::read(&path).context(|| format!("cannot read {shown}; klamm format makes it"))?;
+        std::fs::read(&path).context(|| format!("cannot read {shown}; klamm format creates it"))?;
     let properties =
-        properties::parse(&bytes).context(|| format!("{shown} is no properties file"))?;
+        properties::parse(&bytes).context(|| format!("{shown} is not a valid properties file"))?;
     let id = properties
         .into_iter()
         .find(|property| property.key == "directory.id");

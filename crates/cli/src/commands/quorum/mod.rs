@@ -36,7 +36,7 @@ impl QuorumCommand {
 /// Whom to ask: brokers, or the controllers themselves, who answer when no broker does.
 #[derive(Args, Debug)]
 struct QuorumConnection {
-    /// Controllers to ask instead of brokers; several are separated by commas
+    /// Comma-separated controllers to connect to instead of brokers
     #[arg(long, value_name = "HOST:PORT", help_heading = "Connection")]
     bootstrap_controller: Option<String>,
 

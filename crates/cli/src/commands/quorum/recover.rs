@@ -18,7 +18,7 @@ use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
 Examples:
-  # compares this controller's copy with those of two brokers
+  # compare this controller's metadata log with those of two brokers
   klamm quorum recover --config controller.properties \\
       --from /mnt/broker-4 --from /mnt/broker-5
   klamm quorum recover --config controller.properties --from /mnt/broker-4 \\
@@ -26,16 +26,17 @@ Examples:
   # a single node whose metadata log is damaged
   klamm quorum recover --data klamm-data --execute
 
-Use it only if a majority of the voters has lost its metadata log for good. It
-works on files: stop all nodes first, and run it on one controller, which is
-formatted with the cluster's id. Give it the copy of every node that still has
-one. Those folders are only read, and the controller's own files are kept.";
+Use this only if a majority of the voters have permanently lost their metadata
+log. It works offline: stop all nodes first, and run it on one controller that
+is formatted with the cluster's id. Pass it the metadata log of every node that
+still has one. Those directories are only read, and the controller's own files
+are kept.";
 
-/// Make the quorum again from the best surviving copy of the metadata, also a broker's
+/// Rebuild the quorum from the best surviving copy of the metadata, which may be a broker's
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Recover {
-    /// The server.properties of the controller that is to lead
+    /// The server.properties of the controller that will become the leader
     #[arg(short, long, value_name = "FILE", required_unless_present_any = ["data", "set"])]
     config: Option<PathBuf>,
 
@@ -43,7 +44,7 @@ pub(crate) struct Recover {
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 
-    /// The controller's folder for all data, as for klamm start
+    /// The controller's data directory, as for klamm start
     #[arg(short, long, value_name = "DIR")]
     data: Option<PathBuf>,
 
@@ -51,7 +52,7 @@ pub(crate) struct Recover {
     #[arg(short, long, value_name = "DIR")]
     from: Vec<PathBuf>,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -83,12 +84,14 @@ impl Recover {
 
         output.flush()?;
         self.consent.confirm(|| {
-            "Changes of the metadata that the chosen copy lacks are lost for the cluster."
-                .to_owned()
+            "Metadata changes that are missing from the chosen copy will be lost.".to_owned()
         })?;
         let done = process::recover_quorum(&node, &self.from, /* execute */ true)?;
         if let Some(kept) = &done.kept {
-            output.line(format!("The former files are kept in {}.", kept.display()))?;
+            output.line(format!(
+                "The previous files are kept in {}.",
+                kept.display()
+            ))?;
         }
         output.line(next_step(&done, node.node_id))?;
         output.flush()
@@ -143,7 +146,8 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
         ));
     }
     lines.push(format!(
-        "Controller {node_id} goes on from offset {} of the chosen copy, in epoch {}, which fences the old voters.",
+        "Controller {node_id} continues from offset {} of the chosen copy, in epoch {}, which fences the \
+         old voters.",
         chosen.end_offset, plan.epoch
     ));
     if !plan.removed_voters.is_empty() {
@@ -160,7 +164,7 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
     }
     if plan.gives_up_own {
         lines.push(format!(
-            "Lost: the records of controller {node_id} itself, which have another history."
+            "Lost: the records of controller {node_id} itself, which diverge from the chosen copy."
         ));
     }
     // This is set if some copy once reached beyond the end of the chosen one.
@@ -181,7 +185,7 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
     ));
     if !plan.unseen_nodes.is_empty() {
         lines.push(format!(
-            "Nodes whose copies were not compared, and may have more: {}.",
+            "Nodes whose copies were not compared, and may have newer metadata: {}.",
             listed(&plan.unseen_nodes)
         ));
     }
@@ -200,7 +204,8 @@ fn next_step(done: &Recovery, node_id: i32) -> String {
         format!("Done. Start node {node_id}, and then all other nodes.")
     } else {
         format!(
-            "Done. Start node {node_id}, and then all other nodes. Give controllers their votes with klamm quorum add-voter."
+            "Done. Start node {node_id}, and then all other nodes. Add the other controllers as voters \
+             with klamm quorum add-voter."
         )
     }
 }

@@ -11,13 +11,13 @@ use crate::terminal::question::Consent;
 const EXAMPLES: &str = "\
 Examples:
   klamm quorum remove-voter 3
-  # only if it votes with this disk
+  # only if the voter has this directory id
   klamm quorum remove-voter 3 --directory-id 07R5amHmR32VDA6jHkGbTA
 
-A majority of the voters that remain has to be up. A static quorum
+A majority of the remaining voters must be running. A static quorum
 (controller.quorum.voters) cannot be changed.";
 
-/// Take a controller's vote away; it goes on as an observer until it is stopped
+/// Remove a voter; the controller continues as an observer until it is stopped
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct RemoveVoter {
@@ -29,7 +29,7 @@ pub(crate) struct RemoveVoter {
     #[arg(short, long, value_name = "UUID")]
     directory_id: Option<Uuid>,
 
-    /// Only say what would be done
+    /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
 
@@ -51,7 +51,7 @@ impl RemoveVoter {
         if !self.dry_run {
             self.consent.confirm(|| {
                 format!(
-                    "Node {} loses its vote, so the quorum may tolerate one failure fewer.",
+                    "Node {} will be removed as a voter, so the quorum may tolerate one failure fewer.",
                     self.id
                 )
             })?;
@@ -82,16 +82,17 @@ fn directory_of(quorum: &Quorum, id: i32) -> Result<Uuid, Failure> {
 
     match directories.as_slice() {
         [] => Err(Failure::new(format!(
-            "node {id} is no voter; klamm quorum describe shows those there are"
+            "node {id} is not a voter; klamm quorum describe lists the voters"
         ))),
         [Uuid::ZERO] => Err(Failure::new(
-            "the quorum is static: its voters are those of controller.quorum.voters in the nodes' files",
+            "the quorum is static: its voters are fixed by controller.quorum.voters in the nodes' \
+             configuration files",
         )),
         [directory] => Ok(*directory),
         several => {
             let several: Vec<_> = several.iter().map(ToString::to_string).collect();
             Err(Failure::new(format!(
-                "node {id} votes with several directories; name one with --directory-id: {}",
+                "node {id} is a voter with several directories; choose one with --directory-id: {}",
                 several.join(", ")
             )))
         }
@@ -131,7 +132,7 @@ mod tests {
             Some(Uuid::from_u128(8))
         );
         let table = [
-            (&[(1, 7)][..], "is no voter"),
+            (&[(1, 7)][..], "is not a voter"),
             (&[(2, 7), (2, 8)], "--directory-id"),
             (&[(2, 0)], "static"),
         ];

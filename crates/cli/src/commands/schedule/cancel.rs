@@ -19,8 +19,8 @@ Examples:
 
 The exit status is 1 if no such record was pending.";
 
-const NOT_PENDING: &str =
-    "no such record is pending; it has been delivered or cancelled, or has another key or id";
+const NOT_PENDING: &str = "no such record is pending; it has already been delivered or cancelled, \
+                           or has a different key or id";
 
 /// Cancel a pending record
 #[derive(Args, Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Cancel {
     #[command(flatten)]
     queue: Queue,
 
-    /// The record's key [default: it has none]
+    /// The record's key [default: no key]
     #[arg(short, long, value_name = "TEXT", conflicts_with = "entry")]
     key: Option<String>,
 
@@ -69,7 +69,8 @@ impl Cancel {
                 return Err(Failure::new(NOT_PENDING));
             }
             _ => {
-                "The cancellation is in the inbox, and no scheduler has confirmed it yet. It cancels a record that is not due yet."
+                "The cancellation was written to the inbox, but no scheduler has confirmed it yet. It \
+                 takes effect if the record is not due yet."
             }
         };
 
@@ -91,13 +92,13 @@ impl Cancel {
         });
         match found {
             Some(record) => end_dry_run(&format!(
-                "The record {}, which is due at {}, is cancelled.",
+                "The record {}, which is due at {}, will be cancelled.",
                 record.position,
                 format_time(record.due_ms)
             )),
-            None if listing.has_more => {
-                end_dry_run("The record is cancelled, if it is among those that are due later.")
-            }
+            None if listing.has_more => end_dry_run(
+                "The record will be cancelled, if it is among the records that are due later.",
+            ),
             None => Err(Failure::new(NOT_PENDING)),
         }
     }

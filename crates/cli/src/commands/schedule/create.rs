@@ -16,11 +16,11 @@ use crate::terminal::output::Output;
 const EXAMPLES: &str = "\
 Examples:
   klamm schedule create orders
-  # with the ACLs for these two users in its output
+  # also print the ACLs that these two users need
   klamm schedule create orders --scheduler-user timer --producer-user shop
 
-It can be repeated. It then creates what is missing, and corrects settings and
-partition counts.";
+The command is safe to repeat: it creates whatever is missing, and corrects
+settings and partition counts.";
 
 /// Create a topic's inbox, dead-letter topic and changelogs
 #[derive(Args, Debug)]
@@ -29,23 +29,23 @@ pub(crate) struct Create {
     #[command(flatten)]
     queue: Queue,
 
-    /// The inbox's partitions [default: as many as the target has]
+    /// The inbox's partition count [default: same as the target topic]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
 
-    /// The replicas of the new topics [default: as many as the target has]
+    /// The replication factor of the new topics [default: same as the target topic]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
-    /// Go on although the changelog with the pending records has been deleted
+    /// Continue even if the changelog that held the pending records has been deleted
     #[arg(long)]
     accept_loss: bool,
 
-    /// The scheduler's user in the ACLs that are printed
+    /// The scheduler's user name in the printed ACLs
     #[arg(long, value_name = "USER", default_value = "scheduler")]
     scheduler_user: String,
 
-    /// The user of an application that schedules records, in those ACLs
+    /// The user name of an application that schedules records, in the printed ACLs
     #[arg(long, value_name = "USER", default_value = "application")]
     producer_user: String,
 
@@ -67,7 +67,7 @@ impl Create {
             output.line(done)?;
         }
         output.line(format!(
-            "\nRecords for {} go to {}. This delivers them:",
+            "\nDelayed records for {} go to {}. To deliver them, run:",
             new.target,
             new.inbox.name()
         ))?;
@@ -87,7 +87,7 @@ impl Create {
             output.line(format!("  {acl}"))?;
         }
         output.line(format!(
-            "Whoever may write to the inbox or its changelogs can write to {}.",
+            "Anyone who can write to the inbox or its changelogs can write to {}.",
             new.target
         ))?;
         output.flush()

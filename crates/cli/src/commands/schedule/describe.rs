@@ -22,14 +22,14 @@ Examples:
 
 The exit status is 1 unless the state of each inbox is ok.";
 
-/// Show what is pending, how late it is, and what is wrong
+/// Show pending records, delivery delays and problems
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Describe {
-    /// The topic that gets the records, or its inbox TOPIC.scheduled [default: all inboxes]
+    /// The target topic, or its inbox TOPIC.scheduled [default: all inboxes]
     topic: Option<String>,
 
-    /// The topic that takes the records for later [default: TOPIC.scheduled]
+    /// The topic that holds the delayed records [default: TOPIC.scheduled]
     #[arg(long, value_name = "TOPIC")]
     inbox: Option<String>,
 
@@ -64,7 +64,7 @@ impl Describe {
         match &described[..] {
             [schedule] if self.json && named.is_some() => output.json(&as_json(schedule))?,
             all if self.json => output.json(&all.iter().map(as_json).collect())?,
-            [] => note("there is no inbox; klamm schedule create TOPIC makes one"),
+            [] => note("there is no inbox; create one with klamm schedule create TOPIC"),
             all => output.bytes(
                 all.iter()
                     .map(|schedule| as_text(schedule, now_ms()))
@@ -102,7 +102,7 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
     let unread = match schedule.unread {
         0 => "0".to_owned(),
         count => format!(
-            "{count} offsets, the oldest for {}",
+            "{count} offsets, the oldest waiting for {}",
             shown_duration(schedule.unread_age_ms)
         ),
     };
@@ -128,7 +128,7 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
     ];
 
     if schedule.missed_cancellations > 0 {
-        let why = "came too late, or to another partition than their record";
+        let why = "arrived too late, or in a different partition from their record";
         lines.push((
             "Missed",
             format!("{} cancellations {why}", schedule.missed_cancellations),

@@ -38,7 +38,7 @@ pub(crate) struct List {
     #[arg(long, value_name = "TEXT")]
     id: Option<String>,
 
-    /// The most records to show
+    /// The maximum number of records to show
     #[arg(long, value_name = "N", default_value_t = 100)]
     max_count: usize,
 
@@ -91,7 +91,7 @@ impl List {
             && (schedule.schedulers == 0 || schedule.unread_age_ms > UNREAD_AGE_MS_MAX)
         {
             note(&format!(
-                "no scheduler has read the last {} offsets of the inbox, so they are not listed",
+                "no scheduler has read the last {} offsets of the inbox yet, so they are not listed",
                 schedule.unread
             ));
         }

@@ -19,7 +19,7 @@ Examples:
   echo hello | klamm produce orders --delay 10m
   klamm schedule describe orders";
 
-/// Deliver records later, and see or cancel those that are pending
+/// Deliver delayed records, and list or cancel pending ones
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum ScheduleCommand {
@@ -45,10 +45,10 @@ impl ScheduleCommand {
 /// A target and its inbox.
 #[derive(Args, Debug)]
 struct Queue {
-    /// The topic that gets the records, or its inbox TOPIC.scheduled
+    /// The target topic, or its inbox TOPIC.scheduled
     topic: String,
 
-    /// The topic that takes the records for later [default: TOPIC.scheduled]
+    /// The topic that holds the delayed records [default: TOPIC.scheduled]
     #[arg(long, value_name = "TOPIC")]
     inbox: Option<String>,
 }

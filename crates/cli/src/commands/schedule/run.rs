@@ -26,8 +26,8 @@ Examples:
   # at most 500 deliveries a second, with /metrics
   klamm schedule run orders --max-rate 500 --metrics 127.0.0.1:9404
 
-Run it twice or more for a standby: the instances share the inbox's partitions,
-and take over from each other. --property also takes the settings of Streams.";
+Run two or more instances for failover: they share the inbox's partitions, and
+take over from each other. --property also accepts Streams settings.";
 
 /// More instances on one folder are a mistake in a script.
 const INSTANCES_PER_FOLDER_MAX: u32 = 64;
@@ -39,27 +39,27 @@ pub(crate) struct Run {
     #[command(flatten)]
     queue: Queue,
 
-    /// First do what klamm schedule create does
+    /// Create any missing topics first, like klamm schedule create
     #[arg(long)]
     create: bool,
 
-    /// A record that asks for a longer delay goes to the dead letters
+    /// The maximum delay; records that request a longer one go to the dead-letter topic
     #[arg(long, value_name = "DURATION", default_value = "400d", value_parser = duration)]
     max_delay: Duration,
 
-    /// The delay of a record without a header [default: it goes to the dead letters]
+    /// The delay for records without a scheduling header [default: send them to the dead-letter topic]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     default_delay: Option<Duration>,
 
-    /// The most records that this instance delivers in a second
+    /// The maximum number of records per second that this instance delivers
     #[arg(long, value_name = "N")]
     max_rate: Option<NonZeroU32>,
 
-    /// How long records that were read stay in the inbox, for backups and mirrors
+    /// How long consumed records are retained in the inbox, for backups and mirrors
     #[arg(long, value_name = "DURATION", default_value = "2d", value_parser = duration)]
     inbox_retention: Duration,
 
-    /// The folder for this instance's copy of the pending records; losing it only costs time
+    /// The directory for this instance's local state; it is rebuilt if lost
     #[arg(long, value_name = "DIR", default_value = "klamm-scheduler")]
     state_dir: PathBuf,
 
@@ -163,7 +163,7 @@ impl Run {
         }
 
         Err(Failure::new(
-            "other instances use the state folder; give this one its own with --state-dir",
+            "the state directory is in use by other instances; give this one its own with --state-dir",
         ))
     }
 }

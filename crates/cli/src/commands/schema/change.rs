@@ -14,13 +14,13 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::question::{Caution, listed};
 
-/// Say whether a subject would take a schema, and why not
+/// Check whether a schema is compatible with a subject, and explain any incompatibility
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   klamm schema check orders-value order.avsc
 
-The exit code is 1 if the schema would be refused.")]
+The exit code is 1 if the schema would be rejected.")]
 pub(crate) struct Check {
     /// The subject
     subject: String,
@@ -36,7 +36,7 @@ pub(crate) struct Check {
     registry: RegistryOptions,
 }
 
-/// Register a schema as a subject's next version, unless the subject has it
+/// Register a schema as a subject's next version, unless it is already registered
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -58,7 +58,7 @@ pub(crate) struct Register {
     registry: RegistryOptions,
 }
 
-/// Delete a subject or one of its versions; their records stay readable, unless it is permanent
+/// Delete a subject or one of its versions; records stay readable unless the deletion is permanent
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -117,14 +117,14 @@ impl Check {
                 "reasons": reasons,
             }))?;
         } else if is_compatible {
-            output.line(format!("{subject} would take {file}"))?;
+            output.line(format!("{subject} would accept {file}"))?;
         }
 
         if is_compatible {
             return Ok(());
         }
         Err(Failure::new(format!(
-            "{subject} would refuse {file}:{}",
+            "{subject} would reject {file}:{}",
             listed(reasons)
         )))
     }
@@ -200,9 +200,10 @@ impl Delete {
 
         self.caution.confirm(|| match self.permanent {
             true => format!(
-                "The registry forgets {what}. Their records cannot be decoded, unless another subject has the schema."
+                "The registry will permanently delete {what}. Their records can then no longer be \
+                 decoded, unless another subject has the same schema."
             ),
-            false => format!("The registry deletes {what}. Their records stay readable."),
+            false => format!("The registry will soft-delete {what}. Their records stay readable."),
         })?;
 
         // With `--version`, this is the only chosen one, and `latest` is resolved to its number.
@@ -296,7 +297,7 @@ async fn note_missing_references(client: &Client, subject: &str, schema: &Schema
             )
         });
         note(&format!(
-            "the latest version of {subject} refers to other subjects, so a file like it needs {}",
+            "the latest version of {subject} refers to other subjects, so a similar schema file needs {}",
             Vec::from_iter(options).join(" ")
         ));
     }

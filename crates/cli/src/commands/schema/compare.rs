@@ -15,7 +15,7 @@ use crate::terminal::output::Output;
 
 const EXAMPLES: &str = "\
 Examples:
-  # what the latest version has changed
+  # what changed in the latest version
   klamm schema compare orders-value
   klamm schema compare orders-value 1 3
   # what a file would change
@@ -105,7 +105,7 @@ impl Compare {
                 Ok([older, newer].map(|number| Side::Version(Version::Number(number))))
             }
             _ => Err(Failure::new(format!(
-                "{subject} has only one version; name a file to compare it with"
+                "{subject} has only one version; specify a file to compare it with"
             ))),
         }
     }

@@ -15,11 +15,11 @@ pub(super) struct SchemaFile {
     #[arg(value_name = "FILE")]
     pub(super) path: PathBuf,
 
-    /// Its language [default: by the file's ending; .json is JSON Schema, unless it has an Avro record]
+    /// The schema type [default: from the file extension; .json is JSON Schema, unless it contains an Avro record]
     #[arg(long = "type", value_name = "TYPE")]
     language: Option<Language>,
 
-    /// A type, an import or a $ref that another subject has, as money.proto=money:1; may be repeated
+    /// A reference to a type, import or $ref in another subject, such as money.proto=money:1; may be repeated
     #[arg(long, value_name = "NAME=SUBJECT:VERSION", value_parser = reference)]
     reference: Vec<Reference>,
 }
@@ -53,7 +53,7 @@ pub(crate) fn read_file(path: &Path) -> Result<Schema, Failure> {
         Some("proto") => SchemaType::Protobuf,
         _ => {
             return Err(Failure::usage(format!(
-                "{}: a schema's file ends in .avsc, .json or .proto",
+                "{}: a schema file must end in .avsc, .json or .proto",
                 path.display()
             )));
         }
@@ -90,5 +90,5 @@ fn reference(text: &str) -> Result<Reference, &'static str> {
             version: version.parse().ok().filter(|version| *version > 0)?,
         })
     };
-    parsed().ok_or("expected NAME=SUBJECT:VERSION, as money.proto=money:1")
+    parsed().ok_or("expected NAME=SUBJECT:VERSION, such as money.proto=money:1")
 }

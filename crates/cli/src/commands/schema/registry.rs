@@ -109,8 +109,8 @@ pub(super) fn failure(error: Error) -> Failure {
         Error::Refused {
             code: 401 | 40100..40200,
             ..
-        } => "; give a login in a profile, or as basic.auth.user.info in --registry-config",
-        Error::Unreachable(_) => "; --registry or a profile names another",
+        } => "; provide credentials in a profile, or as basic.auth.user.info in --registry-config",
+        Error::Unreachable(_) => "; specify another registry with --registry or a profile",
         _ => "",
     };
     Failure::new(format!("{error}{advice}"))

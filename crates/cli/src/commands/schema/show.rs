@@ -31,13 +31,13 @@ pub(crate) struct List {
     registry: RegistryOptions,
 }
 
-/// Print a schema; at a terminal also its id, its subject's versions and their compatibility level
+/// Print a schema; on a terminal, also show its id, its subject's versions and their compatibility level
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   klamm schema show orders-value
   klamm schema show orders-value --version 1 > order.avsc
-  # the schema that a record names
+  # look up a schema by the id in a record
   klamm schema show --id 7")]
 pub(crate) struct Show {
     /// The subject

@@ -15,14 +15,15 @@ const EXAMPLES: &str = "\
 Stop all instances first.
 
 Examples:
-  # forget all state, and process the input again
+  # discard all state, and reprocess the input
   klamm streams reset word-count --execute
-  # the same with the input of the last two days
+  # the same, but reprocess only the last two days
   klamm streams reset word-count --from 2d --execute
-  # keep offsets and the stores whose names stay, and accept a version with other topics
+  # accept a changed topology, keeping offsets and stores with unchanged names
   klamm streams reset word-count --topology-only --execute
 
-Output topics are kept. Rust instances discard their local stores by themselves; Java ones need cleanUp().";
+Output topics are kept. Rust instances discard their local stores
+automatically; Java instances must call cleanUp().";
 
 /// Reset a stopped application: delete its internal topics and rewind its input
 #[derive(Args, Debug)]
@@ -35,11 +36,11 @@ pub(crate) struct Reset {
     #[arg(long, value_name = "TIME", value_parser = quantities::time)]
     from: Option<i64>,
 
-    /// Only make the group forget its topology; offsets and topics stay
+    /// Only clear the group's stored topology; offsets and topics are kept
     #[arg(long, conflicts_with = "from")]
     topology_only: bool,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -82,7 +83,7 @@ impl Reset {
         let changelogs = application.changelogs();
         for topic in changelogs {
             output.line(format!(
-                "keep topic {topic}; a version without that store abandons its state"
+                "keep topic {topic}; a version without that store will abandon its state"
             ))?;
         }
         output.flush()?;
@@ -93,8 +94,9 @@ impl Reset {
         if !changelogs.is_empty() {
             self.consent.confirm(|| {
                 format!(
-                    "The next version of {} starts a store empty if its name has changed. An unnamed store gets \
-                     another name when an operator is added before it. The present changelogs are:{}",
+                    "The next version of {} will start with an empty store wherever the store's name has \
+                     changed. An unnamed store is renamed when an operator is added before it. The \
+                     current changelogs are:{}",
                     self.application,
                     listed(changelogs)
                 )
@@ -131,7 +133,7 @@ impl Reset {
 
         self.consent.confirm(|| {
             format!(
-                "Application {} loses its state and its offsets.",
+                "Application {} will lose its state and its offsets.",
                 self.application
             )
         })?;

@@ -12,7 +12,7 @@ impl From<Error> for Failure {
             Error::Worker(error) => Self::recover(error),
             Error::Cluster(error) => error.into(),
             Error::Catalog(error) => error.into(),
-            Error::NoTable(_) => Self::new(format!("{error}; klamm table list shows all")),
+            Error::NoTable(_) => Self::new(format!("{error}; klamm table list shows all tables")),
             Error::SeveralConnectors(_) => {
                 Self::new(format!("{error}; change them with klamm connect"))
             }
@@ -35,8 +35,8 @@ impl From<Error> for Failure {
                 successor,
                 source,
             } => Self::new(format!(
-                "{}\nklamm: {table} was not replaced. Run this command again, or give up with klamm table drop \
-                 {successor}",
+                "{}\nklamm: {table} was not replaced. Run this command again, or abandon the rebuild with \
+                 klamm table drop {successor}",
                 Self::from(*source)
             )),
             Error::SharedTable { .. }

@@ -13,13 +13,13 @@ const EXAMPLES: &str = "\
 Examples:
   # with klamm dev: the topic, from its first record on
   klamm table create orders
-  # a topic of changes, or a compacted one: each key's latest row
+  # a CDC or compacted topic: the latest row for each key
   klamm table create shop.public.users
   klamm table create clicks --columns 'at timestamptz' --partition-by 'day(at)'
   klamm table create orders --catalog https://lake.example.com/api/catalog \\
     --config login.properties --dead-letters orders-rejected";
 
-/// Keep a topic as a table that stays current
+/// Create a table that is continuously updated from a topic
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Create {
@@ -49,8 +49,8 @@ impl Create {
         create_connector(&self.options.api, &admin, &settings).await?;
         if lacks_records {
             note(&format!(
-                "warning: the first records of {} have been deleted, so the table lacks their rows until the \
-                 source sends them again, as a snapshot does",
+                "warning: the first records of {} have been deleted, so the table lacks their rows until \
+                 the source sends them again, for example in a snapshot",
                 self.topic
             ));
         }

@@ -144,7 +144,8 @@ pub(super) async fn format(
         (_, None) => return Ok(no_schema),
         (_, Some(id)) => registry.schema(id).await.context(|| {
             format!(
-                "the records of {subject} seem to name a schema; give --registry, or --format or --key-format"
+                "the records of {subject} appear to contain a schema id; specify --registry, or --format \
+                 or --key-format"
             )
         })?,
     };

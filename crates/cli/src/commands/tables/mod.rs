@@ -46,7 +46,7 @@ impl TableCommand {
     }
 }
 
-/// Stop writing a topic's table; the table and its files stay
+/// Stop updating a topic's table; the table and its files are kept
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm table delete orders")]
 pub(crate) struct Delete {
@@ -64,11 +64,15 @@ impl Delete {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let all = Sinks::read(&self.api).await?;
         let name = &all.only(&self.topic)?.status.connector;
-        self.caution
-            .confirm(|| format!("The table of {} will get no further records.", self.topic))?;
+        self.caution.confirm(|| {
+            format!(
+                "The table of {} will receive no further records.",
+                self.topic
+            )
+        })?;
         delete_connector(&self.api, name).await?;
         output.line(format!(
-            "deleted connector {name}; the table stays, and klamm table create goes on with it"
+            "deleted connector {name}; the table stays, and klamm table create resumes updating it"
         ))
     }
 }

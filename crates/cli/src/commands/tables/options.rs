@@ -21,15 +21,15 @@ use crate::terminal::failure::{Context, Failure, note};
 
 #[derive(Args, Debug)]
 pub(super) struct Options {
-    /// A row for each record or for each key [default: upsert for changes and compacted topics]
+    /// Write one row per record, or one per key [default: upsert for CDC and compacted topics]
     #[arg(long, value_parser = ["append", "upsert"])]
     mode: Option<String>,
 
-    /// How values are written [default: found out from the first records]
+    /// The format of record values [default: detected from the first records]
     #[arg(long)]
     format: Option<Format>,
 
-    /// The same for keys
+    /// The format of record keys
     #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
     key_format: Option<Format>,
 
@@ -37,7 +37,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "LIST")]
     columns: Option<String>,
 
-    /// Further columns: any of topic, partition, offset, timestamp, key and headers
+    /// Additional columns: any of topic, partition, offset, timestamp, key and headers
     #[arg(long, value_name = "LIST")]
     with: Option<String>,
 
@@ -45,22 +45,23 @@ pub(super) struct Options {
     #[arg(long, value_name = "LIST")]
     partition_by: Option<String>,
 
-    /// The topic for records that do not fit; without it, such a record stops the table
+    /// The dead-letter topic for records that do not fit the table; without it, such a record stops the table's
+    /// updates
     #[arg(long, value_name = "TOPIC")]
     dead_letters: Option<String>,
 
-    /// A column for the values that fit no other, as JSON; their rows are kept
+    /// A JSON column for values that fit no other column, so that their rows are kept
     #[arg(long, value_name = "COLUMN")]
     rescue_column: Option<String>,
 
-    /// Tasks that share the topic's partitions [default: 1]
+    /// The number of tasks that share the topic's partitions [default: 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     tasks: Option<u16>,
 
     #[command(flatten)]
     pub(super) catalog: Catalog,
 
-    /// A properties file with further settings of the connector
+    /// A properties file with additional connector settings
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
@@ -107,7 +108,7 @@ impl Options {
             && old.get(name) != Some(&value)
         {
             return Err(Failure::usage(
-                "--catalog names another catalog than the table is in",
+                "--catalog differs from the catalog that contains the table",
             ));
         }
 
@@ -198,7 +199,7 @@ impl Options {
 
         let unknown = |flag: &str| {
             Failure::new(format!(
-                "{topic} has no records that tell their format; give {flag}"
+                "cannot detect the format from the records of {topic}; specify {flag}"
             ))
         };
         // `is_change` says that the values are Debezium's change events, which is detected even with `--format`. Beside
@@ -210,7 +211,7 @@ impl Options {
             (Some(format), found) => (format, matches!(found, Ok(Some((_, true))))),
             (None, _) if given.contains_key("value.converter") => (Format::Bytes, false),
             (None, found) => {
-                found?.ok_or_else(|| unknown("--format, and --mode upsert for changes"))?
+                found?.ok_or_else(|| unknown("--format, and --mode upsert for CDC events"))?
             }
         };
 
@@ -231,11 +232,11 @@ impl Options {
         let ignored = [
             (
                 self.format.is_some() && given.contains_key("value.converter"),
-                "--format has no effect beside value.converter",
+                "--format has no effect when value.converter is set",
             ),
             (
                 self.key_format.is_some() && given.contains_key("key.converter"),
-                "--key-format has no effect beside key.converter",
+                "--key-format has no effect when key.converter is set",
             ),
         ];
         if let Some((_, reason)) = ignored.into_iter().find(|(is_ignored, _)| *is_ignored) {
@@ -381,7 +382,7 @@ pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
     let text = encoding::read_file(path).context(failed)?;
     if text.trim_start().starts_with('{') {
         return Err(Failure::new(format!(
-            "{}: it is JSON; write a line NAME=VALUE for each setting",
+            "{}: expected a properties file, but found JSON; write one NAME=VALUE line per setting",
             failed()
         )));
     }

@@ -61,7 +61,8 @@ impl Catalog {
         }
         if self.named()?.is_none() && !worker.is_local()? {
             return Err(Failure::usage(
-                "the catalog of klamm dev is a folder of this machine, and the worker runs on another; name one with --catalog",
+                "the catalog of klamm dev is a directory on this machine, but the worker runs on another; \
+                 specify a catalog with --catalog",
             ));
         }
         self.setting("--catalog").await.map(Some)
@@ -80,7 +81,7 @@ impl Catalog {
             .timeout(Duration::from_secs(5))
             .build();
         let request = client
-            .context(|| "cannot make an HTTP client".to_owned())?
+            .context(|| "cannot create an HTTP client".to_owned())?
             .get(format!("{url}/v1/config"));
         let answer = async { request.send().await.ok()?.bytes().await.ok() }.await;
         let config: Value = answer
@@ -93,7 +94,7 @@ impl Catalog {
             // Only the workers have to reach a catalog that the user names.
             None if named.is_some() => Ok(("iceberg.catalog.uri", url.to_owned())),
             None => Err(Failure::new(format!(
-                "the catalog of klamm dev is not at {DEV_URL}; start it, or name one with {option}"
+                "the catalog of klamm dev is not at {DEV_URL}; start it, or specify a catalog with {option}"
             ))),
         }
     }
@@ -113,12 +114,12 @@ impl Catalog {
         let (url, note) = match (uri, self.of_folder(warehouse)) {
             (Some(uri), _) => (
                 uri.to_owned(),
-                "Add your login to the catalog, if it asks for one.\n",
+                "Add your credentials if the catalog requires authentication.\n",
             ),
             (None, Some(url)) => (url, ""),
             (None, None) => (
                 DEV_URL.to_owned(),
-                "These statements assume the default catalog of klamm dev; name another with --catalog.\n",
+                "These statements assume the default catalog of klamm dev; specify another with --catalog.\n",
             ),
         };
 

@@ -10,23 +10,23 @@ use crate::terminal::question::Caution;
 
 const EXAMPLES: &str = "\
 Examples:
-  # other types and partitions; all other settings stay
+  # change column types and partitioning, keeping all other settings
   klamm table rebuild clicks --columns 'at timestamptz' --partition-by 'day(at)'
   # after a TRUNCATE at offset 41 of partition 0
   klamm table rebuild shop.public.users --from 0:42";
 
-/// Build a table again from its topic with other options, while readers keep the old one
+/// Rebuild a table from its topic with different options, while readers keep using the old one
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Rebuild {
     /// The topic, or NAMESPACE.TABLE
     topic: String,
 
-    /// Leave out the records before these offsets
+    /// Skip the records before these offsets
     #[arg(long, value_name = "PARTITION:OFFSET", value_delimiter = ',', value_parser = start)]
     from: Vec<(i32, i64)>,
 
-    /// Go on although the topic's first records have been deleted
+    /// Continue even if the topic's oldest records have been deleted
     #[arg(long)]
     allow_missing: bool,
 
@@ -44,7 +44,7 @@ fn start(text: &str) -> Result<(i32, i64), String> {
         .parse()
         .ok()
         .zip(offset.trim().parse().ok())
-        .ok_or_else(|| "write it as 0:42".to_owned())
+        .ok_or_else(|| "expected PARTITION:OFFSET, such as 0:42".to_owned())
 }
 
 impl Rebuild {
@@ -67,7 +67,7 @@ impl Rebuild {
         self.options.validate(&rebuild.filling_settings()).await?;
         self.caution.confirm(|| {
             format!(
-                "The table {table} will be replaced by one with the records that {topic} has now."
+                "The table {table} will be replaced by one built from the current records of {topic}."
             )
         })?;
 
@@ -88,7 +88,7 @@ impl Rebuild {
 
 fn show(progress: Progress<'_>, table: &str, successor: &str) {
     note(&match progress {
-        Progress::Begun => format!("filling {successor} while readers keep {table}"),
+        Progress::Begun => format!("filling {successor} while readers continue to use {table}"),
         Progress::Behind {
             left,
             problem: None,

@@ -15,7 +15,7 @@ use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
-/// List tables with their rows, files, delay, last commit and errors
+/// List tables with their rows, files, lag, last commit and errors
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm table list\n  klamm table list --json")]
 pub(crate) struct List {

@@ -26,11 +26,11 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(500);
 
 const EXAMPLES: &str = "\
 Keys: b, t, g and c show only brokers, topics, groups or clients, and a shows
-all; i and o sort by bytes in and out; q ends it.
+all; i and o sort by bytes in and out; q quits.
 
 Examples:
   klamm top
-  # who fetches most, once, as text
+  # print the top consumers once, as text
   klamm top --only clients --sort out --count 1
   klamm top --json --interval 10s --count 6";
 
@@ -38,11 +38,11 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Top {
-    /// The time between two views, over which rates are measured
+    /// The refresh interval, over which rates are measured
     #[arg(short, long, value_name = "DURATION", default_value = "2s", value_parser = interval)]
     interval: Duration,
 
-    /// Print this many views, one below the other [default: live on a terminal, otherwise 1]
+    /// Print this many refreshes, one after another [default: live on a terminal, otherwise 1]
     #[arg(short = 'n', long, value_name = "N")]
     count: Option<u64>,
 
@@ -50,11 +50,11 @@ pub(crate) struct Top {
     #[arg(long, value_name = "TABLE", conflicts_with = "json")]
     only: Option<Part>,
 
-    /// Sort topics and clients by these bytes, instead of by both
+    /// Sort topics and clients by bytes in or bytes out, instead of by their sum
     #[arg(long, value_name = "DIRECTION", conflicts_with = "json")]
     sort: Option<Order>,
 
-    /// Print a line of JSON for each view
+    /// Print one line of JSON per refresh
     #[arg(long)]
     json: bool,
 
@@ -121,7 +121,7 @@ impl Top {
                 Ok(new) => activity = new,
                 Err(failure) => {
                     // The view prints each gap after the words "not shown:".
-                    activity.gaps = vec![format!("anything new; this view is old: {failure}")]
+                    activity.gaps = vec![format!("current data; this view is stale: {failure}")]
                 }
             }
             screen.draw(|width, height| view.render(&activity, width, height))?;
@@ -148,6 +148,6 @@ impl Meter {
 fn interval(text: &str) -> Result<Duration, String> {
     match parse_duration(text).map_err(|error| error.to_string())? {
         ms @ 100..=86_400_000 => Ok(Duration::from_millis(ms.unsigned_abs())),
-        _ => Err("expected 100ms to 1d".to_owned()),
+        _ => Err("expected a duration between 100ms and 1d".to_owned()),
     }
 }

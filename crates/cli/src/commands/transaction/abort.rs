@@ -11,8 +11,9 @@ use crate::terminal::printable::printable;
 use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
-A transaction that its coordinator knows is aborted on all of its partitions, and its producer is
-fenced. A hanging one (klamm transaction find-hanging) is aborted on the given partition.
+If the coordinator knows the transaction, it is aborted on all of its
+partitions, and its producer is fenced. A hanging transaction (see klamm
+transaction find-hanging) is aborted only on the given partition.
 
 Examples:
   klamm transaction abort --transactional-id billing-1
@@ -54,7 +55,7 @@ impl Abort {
         if let Some(id) = &self.transactional_id {
             self.caution.confirm(|| {
                 let id = printable(id);
-                format!("The open transaction of {id} is aborted, and its producer is fenced.")
+                format!("The open transaction of {id} will be aborted, and its producer fenced.")
             })?;
             hanging::fence(&admin, id).await?;
             output.line(fenced(id))?;
@@ -75,8 +76,9 @@ impl Abort {
             self.caution.confirm(|| {
                 let producers = listed(open.iter().map(|transaction| transaction.producer_id));
                 format!(
-                    "A transaction that its coordinator knows is aborted on all of its partitions, and its producer \
-                     is fenced. The open transactions of these producers on {topic}-{index} are aborted:{producers}"
+                    "A transaction that its coordinator knows is aborted on all of its partitions, and \
+                     its producer is fenced. The open transactions of these producers on {topic}-{index} \
+                     will be aborted:{producers}"
                 )
             })?;
             // `abort` returns the transactional id if a coordinator knew the transaction.

@@ -12,22 +12,23 @@ use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-An open transaction that its coordinator does not know is never ended: consumers with
-isolation.level=read_committed wait behind it for ever. klamm transaction abort ends it.
+A hanging transaction is open on a partition but unknown to its coordinator, so
+it never completes, and blocks consumers with isolation.level=read_committed
+indefinitely. Abort it with klamm transaction abort.
 
 Examples:
   klamm transaction find-hanging
   klamm transaction find-hanging orders";
 
-/// Find open transactions that no coordinator will end
+/// Find hanging transactions, which no coordinator will complete
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct FindHanging {
-    /// Topics to look at [default: all]
+    /// Topics to check [default: all]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
 
-    /// Only those without a record for this long
+    /// Only transactions that have written no records for this long
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = time::parse_duration)]
     longer_than: i64,
 
@@ -53,7 +54,7 @@ impl FindHanging {
         if self.json {
             output.json(&hanging.iter().map(as_json).collect())?;
         } else if hanging.is_empty() {
-            output.line("no transaction was left behind")?;
+            output.line("no hanging transactions found")?;
         } else {
             let mut table = Table::new(&["PARTITION", ">PRODUCER", ">EPOCH", ">COORDINATOR EPOCH"]);
             for transaction in &hanging {

@@ -24,7 +24,7 @@ pub(crate) struct List {
     #[arg(long, value_name = "STATE")]
     state: Vec<String>,
 
-    /// Only those whose id matches this regular expression as a whole
+    /// Only transactional ids that fully match this regular expression
     #[arg(long, value_name = "REGEX")]
     pattern: Option<String>,
 

@@ -15,18 +15,19 @@ use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
-Deleted topics and moved replicas expire. Strays and cut segments may be the last
-copy of some records, so they stay until klamm trash remove takes them.
+Deleted topics and moved replicas expire automatically. Stray replicas and
+truncated segments may be the last copy of some records, so they are kept until
+you run klamm trash remove.
 
 Examples:
   klamm trash list
   klamm trash list --json";
 
-/// Show the deleted topics, and the other folders that brokers have set aside
+/// List deleted topics, and other directories that brokers have set aside
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct List {
-    /// Print JSON, also with the folders of the deleted topics
+    /// Print JSON, including the directories of deleted topics
     #[arg(long)]
     json: bool,
 
@@ -46,7 +47,7 @@ impl List {
             folders.extend(trash.folders.iter().map(|folder| (*id, folder)));
             if trash.omitted_folders > 0 {
                 let count = trash.omitted_folders;
-                note(&format!("broker {id} has {count} more folders"));
+                note(&format!("broker {id} has {count} more directories"));
             }
         }
 

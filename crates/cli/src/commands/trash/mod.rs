@@ -10,7 +10,7 @@ use klamm_operations::trash::{self, Trash};
 
 use crate::terminal::failure::{Failure, note};
 
-/// List and remove deleted topics and stray folders
+/// List and remove deleted topics and stray replica directories
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -39,9 +39,7 @@ pub(crate) async fn known_trash(
     let answers = trash::list(admin, includes_expiring).await?;
     let untold = answers.iter().filter_map(|(id, answer)| {
         let why = match answer {
-            Answer::Denied => {
-                "shows its trash only to users with Describe on the cluster".to_owned()
-            }
+            Answer::Denied => "requires Describe on the cluster to list its trash".to_owned(),
             other => other.why_unknown()?,
         };
         Some(format!("broker {id} {why}"))

@@ -14,8 +14,9 @@ use crate::terminal::output::Output;
 use crate::terminal::question::{Consent, listed};
 
 const EXAMPLES: &str = "\
-There is no way back. A topic's name means only deleted topics and their cut
-segments, and never a stray folder. The command needs Alter on the cluster.
+This cannot be undone. A topic name matches only deleted topics and their
+truncated segments, never a stray replica directory. The command requires Alter
+on the cluster.
 
 Examples:
   # erase a deleted topic now
@@ -23,15 +24,15 @@ Examples:
   klamm trash remove /data/orders-0.000001a3185cd0000000000000000003-stray
   klamm trash remove --strays --broker 3 --dry-run";
 
-/// Remove deleted topics or folders from the trash for good
+/// Permanently remove deleted topics or directories from the trash
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Remove {
-    /// Names or ids of deleted topics, or paths or names of folders, as klamm trash list shows them
+    /// Names or ids of deleted topics, or paths or names of directories, as klamm trash list shows them
     #[arg(value_name = "TOPIC|FOLDER", required_unless_present = "strays")]
     names: Vec<String>,
 
-    /// Remove all folders that do not expire: strays and cut segments
+    /// Remove all directories that do not expire: stray replicas and truncated segments
     #[arg(long)]
     strays: bool,
 
@@ -65,7 +66,9 @@ impl Remove {
         if let Some(broker) = self.broker {
             answers.retain(|id, _| *id == broker);
             if answers.values().all(|answer| answer.known().is_none()) {
-                return Err(Failure::new(format!("no broker {broker} shows its trash")));
+                return Err(Failure::new(format!(
+                    "broker {broker} did not return its trash listing"
+                )));
             }
         }
 
@@ -91,7 +94,7 @@ impl Remove {
         }
 
         self.consent
-            .confirm(|| format!("These are removed for good:{}", listed(&lines)))?;
+            .confirm(|| format!("These will be removed permanently:{}", listed(&lines)))?;
         for of_broker in chosen.iter().filter(|chosen| !chosen.lines().is_empty()) {
             let paths = of_broker.folders.iter().map(|folder| folder.path.clone());
             let paths = Vec::from_iter(paths);
@@ -130,7 +133,7 @@ impl Remove {
     fn choose<'t>(&self, broker: i32, trash: &'t Trash, gone: &[String]) -> Chosen<'t> {
         if self.strays && trash.omitted_folders > 0 {
             note(&format!(
-                "broker {broker} lists only a part of its folders: repeat this command"
+                "broker {broker} listed only some of its directories: repeat this command"
             ));
         }
 
@@ -176,7 +179,7 @@ impl Remove {
             .find(|name| !is_found(name) && !gone.contains(name))
         {
             Some(name) => Err(Failure::new(format!(
-                "{name} is not in the trash; `klamm trash list` shows what is"
+                "{name} is not in the trash; `klamm trash list` shows its contents"
             ))),
             None => Ok(()),
         }

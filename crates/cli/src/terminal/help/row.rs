@@ -143,27 +143,27 @@ impl Effect {
         let plans = "Without --execute, this command only prints its plan.";
         match self {
             Self::Reads => "This command changes nothing.".to_owned(),
-            Self::Acts => "This command acts at once.".to_owned(),
+            Self::Acts => "This command takes effect immediately.".to_owned(),
             Self::ActsUnless(option) => {
-                format!("This command acts at once. With {option}, it changes nothing.")
+                format!("This command takes effect immediately. With {option}, it changes nothing.")
             }
             Self::ActsUnlessDryRun => {
-                "This command acts at once. With --dry-run, it changes nothing.".to_owned()
+                "This command takes effect immediately. With --dry-run, it changes nothing.".to_owned()
             }
             Self::Serves | Self::ServesVisitors => {
-                "This command acts at once, and runs until it is stopped.".to_owned()
+                "This command starts immediately, and runs until it is stopped.".to_owned()
             }
             Self::ServesUnless(option) => {
-                format!("This command acts at once. Without {option}, it runs until it is stopped.")
+                format!("This command starts immediately. Without {option}, it runs until it is stopped.")
             }
             Self::Plans => plans.to_owned(),
-            Self::PlansExcept(option) => format!("{plans} {option} acts at once."),
+            Self::PlansExcept(option) => format!("{plans} {option} acts immediately."),
             Self::ReadsUnless(options) => {
                 format!("This command changes nothing, except with {options}.")
             }
             Self::ChecksBackup => {
-                "This command changes no cluster and no restore point. It notes damage that it\n\
-                 finds in the backup's location."
+                "This command does not change any cluster or restore point. It records any damage\nthat \
+                 it finds in the backup location."
                     .to_owned()
             }
         }

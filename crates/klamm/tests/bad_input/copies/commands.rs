@@ -170,7 +170,7 @@ fn a_repair_names_the_broker_that_it_waits_for_and_a_person_ends_it() {
 
     let scrub = site.klamm(&["cluster", "scrub"]);
     assert_eq!(scrub.code, 1, "{scrub:?}");
-    assert_has(&scrub.err, &["broker 2 is not checked"]);
+    assert_has(&scrub.err, &["broker 2 was not checked"]);
     site.until_health_names(&[
         "suspect: orders-0 on broker 1, offsets 15 to 15: waits for broker 2",
     ]);

@@ -164,7 +164,7 @@ fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
     source.run("produce orders", "3\n");
     check("drill --max-lost 0", 1, "Would be lost: 1 offset.");
     check("promote", 0, "Cluster A is fenced.\nNot copied: 0 offsets.");
-    check("promote", 1, "cluster B is promoted already");
+    check("promote", 1, "cluster B is already promoted");
     source.assert_fails("produce orders", "fenced for a fail-over to cluster B");
     target.run("produce orders", "4\n");
     assert_eq!(

@@ -61,7 +61,7 @@ impl Folder {
         let shown = file.display();
         if !file.exists() {
             fs::create_dir_all(self.folder(id))
-                .context(|| format!("cannot create the folder of {shown}"))?;
+                .context(|| format!("cannot create the directory for {shown}"))?;
             fs::write(&file, self.properties(id)?).context(|| format!("cannot write {shown}"))?;
         }
         load(&Options {
@@ -110,7 +110,7 @@ impl Folder {
 
     fn properties(&self, id: u16) -> Result<String, Failure> {
         let data = std::path::absolute(self.folder(id))
-            .context(|| "cannot tell the folder's path".to_owned())?;
+            .context(|| "cannot determine the directory's path".to_owned())?;
         let port = self.port(id);
         let controller_port = self.controller_port(id);
         let replicas = self.nodes.min(3);

@@ -23,11 +23,11 @@ Examples:
   klamm cluster dev --nodes 5 --data /tmp/five --base-port 19000
   klamm cluster dev --set num.partitions=6
 
-Each node has a folder with its server.properties, which is yours to edit: it
-is written once and then left as it is. Controllers listen 100 ports above. A
-node that ends is not started again; Ctrl-C stops them all, and the same
-command goes on with the same data. More --nodes than before join as brokers
-without a vote.";
+Each node has a directory with its own server.properties, which you can edit:
+it is written once and never overwritten. Controller ports are 100 higher than
+broker ports. A node that exits is not restarted. Ctrl-C stops all nodes, and
+running the same command again reuses their data. If you increase --nodes, the
+new nodes join as brokers and are not voters.";
 
 /// How long nodes may take to stop before they are killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
@@ -36,28 +36,27 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// group.
 const SAME_WISH: Duration = Duration::from_secs(1);
 
-/// Run a whole cluster on this machine, for trying and for tests
+/// Run a multi-node cluster on this machine, for development and testing
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Dev {
-    /// How many nodes, each broker and controller
+    /// The number of nodes; each is both broker and controller
     #[arg(short, long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
 
-    /// The folder for all nodes
+    /// The parent directory for all nodes
     #[arg(short, long, value_name = "DIR", default_value = "klamm-cluster")]
     data: PathBuf,
 
-    /// The first node's port; the others follow
+    /// The first node's port; the other nodes use the following ports
     #[arg(long, value_name = "PORT", default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=65000))]
     base_port: u16,
 
-    /// A setting of all nodes; may be repeated
+    /// A setting for all nodes; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 
-    /// Fix the voters in the nodes' files (controller.quorum.voters) instead of keeping them in the metadata
-    /// log
+    /// Use a static quorum (controller.quorum.voters) instead of storing the voters in the metadata log
     #[arg(long)]
     static_voters: bool,
 
@@ -65,7 +64,7 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "HOST:PORT", default_value = console::DEFAULT_ADDRESS)]
     console: String,
 
-    /// Run no web console
+    /// Do not run the web console
     #[arg(long, conflicts_with = "console")]
     no_console: bool,
 }
@@ -99,7 +98,7 @@ impl Dev {
                 Event::Line(node, line) => say(&format!("node {node} | {line}")),
                 Event::Ended(node, status) => {
                     say(&format!(
-                        "klamm: node {node} ended ({status}); {} of {} go on",
+                        "klamm: node {node} exited ({status}); {} of {} still running",
                         processes.running(),
                         nodes.len()
                     ));
@@ -113,7 +112,7 @@ impl Dev {
                 _console = self.start_console(&nodes);
             }
         }
-        Err(Failure::new("no node is left"))
+        Err(Failure::new("all nodes have exited"))
     }
 
     /// Starts the console in this process, so that it outlives any node. Starts none if a node is
@@ -173,7 +172,7 @@ fn stop(processes: &mut Processes) -> Result<(), Failure> {
             Some(Event::Line(node, line)) => say(&format!("node {node} | {line}")),
             Some(Event::Ended(_, status)) if status.success() => {}
             Some(Event::Ended(node, status)) => {
-                unclean.push(format!("node {node} ended with {status}"))
+                unclean.push(format!("node {node} exited with {status}"))
             }
             Some(Event::AskedToStop) if asked.elapsed() < SAME_WISH => {}
             Some(Event::AskedToStop) | None => processes.kill(),

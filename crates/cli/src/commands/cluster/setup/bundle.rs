@@ -99,7 +99,7 @@ pub(super) fn client_trust_store(plan: &Plan, secrets: &Secrets) -> Result<Strin
     let text = secrets::read(ca.trust_store.as_ref())?;
     if text.contains("PRIVATE KEY") {
         return Err(Failure::new(format!(
-            "{} contains a private key; --company-ca takes only certificates",
+            "{} contains a private key; --company-ca accepts only certificates",
             ca.trust_store
         )));
     }

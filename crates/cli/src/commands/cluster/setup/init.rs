@@ -39,7 +39,7 @@ klamm cluster install. DIR holds the CA's key and the passwords, so back it up."
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Init {
-    /// The directory for the cluster's files; the administrator's profile gets its name
+    /// The directory for the cluster's files; the administrator's profile is named after it
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 
@@ -95,11 +95,11 @@ pub(crate) struct Init {
     #[arg(long)]
     renew: bool,
 
-    /// Take one step in replacing the cluster's own CA
+    /// Perform one step of rotating the cluster's own CA
     #[arg(long, value_name = "STEP")]
     rotate_ca: Option<Step>,
 
-    /// Do not check that every node has the previous step of the rotation
+    /// Do not check that every node has installed the previous step of the rotation
     #[arg(long, requires = "rotate_ca")]
     force: bool,
 }

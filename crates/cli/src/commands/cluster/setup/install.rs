@@ -46,7 +46,7 @@ pub(crate) struct Install {
     #[arg(long, value_name = "DIR,…", value_delimiter = ',', value_parser = absolute_path)]
     log_dirs: Vec<String>,
 
-    /// The node has lost its disk; format the empty one, and copy the data from the other nodes
+    /// Recover from a lost disk: format the empty disk, and replicate the data from the other nodes
     #[arg(long)]
     new_disk: bool,
 
@@ -54,7 +54,7 @@ pub(crate) struct Install {
     #[arg(long)]
     no_start: bool,
 
-    /// Put all files below this directory, and use no system users and no systemd
+    /// Install all files under this directory, without system users or systemd
     #[arg(long, value_name = "DIR", value_parser = absolute_path)]
     prefix: Option<String>,
 }
@@ -82,7 +82,7 @@ impl Install {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         if self.prefix.is_none() && !rustix::process::geteuid().is_root() {
             return Err(Failure::new(
-                "installing needs root; run this with sudo, or pass --prefix for a trial",
+                "installation requires root; run this with sudo, or pass --prefix for a trial",
             ));
         }
 

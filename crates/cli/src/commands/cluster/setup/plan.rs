@@ -243,7 +243,7 @@ impl Plan {
         for port in Port::value_variants().iter().map(|port| self.port(*port)) {
             if !ports.insert(port) {
                 return Err(Failure::usage(format!(
-                    "port {port} is used twice; change one use with --port"
+                    "port {port} is used twice; change one of them with --port"
                 )));
             }
         }

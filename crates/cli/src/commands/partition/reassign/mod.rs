@@ -25,9 +25,9 @@ use crate::terminal::quantities::size;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
---json prints the plan in a form that you can edit and pass to --plan, and that
-Kafka's own tool reads too. If you stop the command, it removes its throttle;
-the move continues until you --cancel it.
+--json prints the plan in a format that you can edit and pass to --plan, or to
+Kafka's own tool. If you interrupt the command, it removes its throttle, but
+the reassignment continues unless you --cancel it.
 
 Examples:
   klamm partition reassign --topic orders --to 1,2,4
@@ -36,44 +36,44 @@ Examples:
   klamm partition reassign --status
   klamm partition reassign --cancel --topic orders";
 
-/// Move partitions to other brokers: print the plan, or carry it out and wait
+/// Reassign partitions to other brokers, and wait for the reassignment to finish
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 #[group(id = "what", required = true, multiple = true, args = ["plan", "topic", "status", "cancel"])]
 pub(crate) struct Reassign {
-    /// The new replicas as JSON, in the form of Kafka's kafka-reassign-partitions
+    /// The new replica assignment, in the JSON format of kafka-reassign-partitions
     #[arg(short, long, value_name = "FILE", conflicts_with = "topic")]
     plan: Option<PathBuf>,
 
-    /// A topic to move, or some partitions of one, as orders:0,2-4; may be repeated
+    /// A topic to move, or some partitions of one, such as orders:0,2-4; may be repeated
     #[arg(short, long, value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse)]
     topic: Vec<TopicPartitions>,
 
-    /// The brokers to move to; replicas on them stay where they are
+    /// The target brokers; replicas that are already on them are not moved
     #[arg(long, value_name = "ID,…", value_delimiter = ',', requires = "topic")]
     to: Vec<i32>,
 
-    /// The new number of replicas [default: the present one]
+    /// The new replication factor [default: unchanged]
     #[arg(short, long, value_name = "N", requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
 
-    /// Bytes per second that each broker may spend on the move, as 50MB
+    /// Reassignment throttle per broker, in bytes per second, such as 50MB
     #[arg(long, value_name = "BYTES", conflicts_with = "no_wait", value_parser = |text: &str| size(text).map(i64::unsigned_abs))]
     throttle: Option<u64>,
 
-    /// Carry the plan out, and wait until all is moved
+    /// Execute the plan, and wait for the reassignment to finish
     #[arg(short = 'x', long)]
     execute: bool,
 
-    /// Do not wait
+    /// Do not wait for the reassignment to finish
     #[arg(long, requires = "execute")]
     no_wait: bool,
 
-    /// Show what is being moved
+    /// Show the reassignments in progress
     #[arg(long, conflicts_with_all = ["plan", "topic", "execute", "throttle", "cancel"])]
     status: bool,
 
-    /// Cancel the moves of the plan or of the topics, or all moves if neither is given
+    /// Cancel the reassignments of the given plan or topics, or all reassignments if neither is given
     #[arg(long, conflicts_with_all = ["to", "execute", "throttle"])]
     cancel: bool,
 
@@ -131,7 +131,7 @@ impl Reassign {
         let (_, directories) = read_plan(file)?;
         if self.no_wait && !directories.is_empty() {
             Err(Failure::usage(
-                "--no-wait does not go with a plan that names log_dirs",
+                "--no-wait cannot be used with a plan that specifies log_dirs",
             ))
         } else {
             Ok(directories)
@@ -156,7 +156,7 @@ impl Reassign {
 
         if self.to.is_empty() {
             return Err(Failure::usage(
-                "where to? Name the brokers with --to, or give a --plan",
+                "no target given; specify the brokers with --to, or a file with --plan",
             ));
         }
 
@@ -182,7 +182,7 @@ impl Reassign {
             ));
         }
         if moves.is_empty() && directories.is_empty() {
-            return output.line("every partition is where it shall be");
+            return output.line("all partitions already have the requested assignment");
         }
 
         let mut table = Table::new(&["PARTITION", "BEFORE", "AFTER"]);
@@ -200,7 +200,7 @@ impl Reassign {
         for (broker, places) in directories {
             for (partition, directory) in places {
                 output.line(format!(
-                    "{partition} of broker {broker} goes to {directory}"
+                    "{partition} of broker {broker} moves to {directory}"
                 ))?;
             }
         }
@@ -232,7 +232,7 @@ impl Reassign {
                     .collect::<Value>(),
             )?;
         } else if under_way.is_empty() {
-            output.line("nothing is being moved")?;
+            output.line("no reassignments are in progress")?;
         } else {
             let mut table = Table::new(&["PARTITION", "REPLICAS", "ADDING", "REMOVING"]);
             for (name, reassignment) in &under_way {
@@ -260,7 +260,7 @@ impl Reassign {
 
         let mut output = Output::stdout();
         if under_way.is_empty() {
-            output.line("nothing of that is being moved")?;
+            output.line("none of the selected partitions is being reassigned")?;
             return output.flush();
         }
 
@@ -268,7 +268,7 @@ impl Reassign {
             sort_out(moves::cancel(admin, &under_way).await?, ToString::to_string);
         let cleared = moves::clear_throttles(admin, &under_way).await;
         for (partition, ()) in &done {
-            output.line(format!("cancelled the move of {partition}"))?;
+            output.line(format!("cancelled the reassignment of {partition}"))?;
         }
         output.flush()?;
         refused.and(cleared.map_err(Failure::from))

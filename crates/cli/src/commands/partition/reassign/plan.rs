@@ -37,16 +37,16 @@ pub(crate) fn parse_even_if_empty(text: &str) -> Result<(Assignment, Directories
 fn replicas_of(partition: &Value) -> Result<Vec<i32>, String> {
     let replicas = partition["replicas"]
         .as_array()
-        .ok_or("no list \"replicas\"")?;
+        .ok_or("the list \"replicas\" is missing")?;
     let replicas: Option<Vec<i32>> = replicas.iter().map(id).collect();
     let replicas =
-        replicas.ok_or("\"replicas\" are ids of brokers, as whole numbers without quotes")?;
+        replicas.ok_or("\"replicas\" must contain ids of brokers, as integers without quotes")?;
 
     let mut distinct = replicas.clone();
     distinct.sort_unstable();
     distinct.dedup();
     if replicas.is_empty() || distinct.len() < replicas.len() {
-        return Err("\"replicas\" are one or more brokers, each once".to_owned());
+        return Err("\"replicas\" must contain at least one broker, and no duplicates".to_owned());
     }
     Ok(replicas)
 }
@@ -61,8 +61,9 @@ fn log_dirs(partition: &Value, replicas: &[i32]) -> Result<Vec<(i32, String)>, S
         .as_array()
         .and_then(|list| list.iter().map(Value::as_str).collect::<Option<Vec<_>>>());
     let texts = texts.filter(|texts| texts.len() == replicas.len());
-    let texts =
-        texts.ok_or("\"log_dirs\" has a directory, or \"any\", for each of \"replicas\"")?;
+    let texts = texts.ok_or(
+        "\"log_dirs\" must contain a directory, or \"any\", for each entry in \"replicas\"",
+    )?;
 
     let named = replicas
         .iter()
@@ -103,8 +104,8 @@ mod tests {
     #[test]
     fn what_is_no_plan_is_said() {
         let table = [
-            ("nothing", "no JSON"),
-            ("{}", "no list \"partitions\""),
+            ("nothing", "not valid JSON"),
+            ("{}", "the list \"partitions\" is missing"),
             (r#"{"partitions":[]}"#, "empty"),
             (r#"{"version":2,"partitions":[]}"#, "version 2"),
             (
@@ -117,7 +118,7 @@ mod tests {
             ),
             (
                 r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1,1]}]}"#,
-                "each once",
+                "no duplicates",
             ),
             (
                 r#"{"partitions":[{"topic":"t","partition":0,"replicas":["1"]}]}"#,
@@ -129,7 +130,7 @@ mod tests {
             ),
             (
                 r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1]},{"topic":"t","partition":0,"replicas":[2]}]}"#,
-                "t-0 is there twice",
+                "t-0 is listed twice",
             ),
         ];
         for (text, part) in table {
