@@ -33,7 +33,7 @@ Examples:
   klamm export > cluster.yaml
   # with the schemas
   klamm export --registry http://127.0.0.1:8081 > cluster.yaml
-  # with the copies of databases
+  # with the database copies
   klamm export --connect http://127.0.0.1:8083 > cluster.yaml
   klamm export --only topics,acls
 
@@ -41,13 +41,13 @@ Records, offsets and passwords are not in the file; klamm backup keeps those.";
 
 const APPLY_EXAMPLES: &str = "\
 Examples:
-  # the plan; nothing is changed
+  # print the plan without changing anything
   klamm apply cluster.yaml
   klamm apply cluster.yaml --execute
   # with its schemas and connectors
   klamm apply stack.yaml --registry http://127.0.0.1:8081 \\
       --connect http://127.0.0.1:8083 --execute
-  # also remove what the file does not name
+  # also remove resources that are not in the file
   klamm apply cluster.yaml --prune --execute
   # for a pipeline: refuse a plan that can destroy records
   klamm apply cluster.yaml --protect-records --execute
@@ -75,22 +75,22 @@ pub(crate) struct Export {
     connection: Connection,
 }
 
-/// Make a cluster match a file of klamm export
+/// Make a cluster match a definitions file from klamm export
 #[derive(Args, Debug)]
 #[command(after_help = APPLY_EXAMPLES)]
 pub(crate) struct Apply {
     /// A YAML or JSON file, as klamm export prints it; - for standard input
     file: PathBuf,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
-    /// Remove what the file does not name, in each part that it has
+    /// Remove resources that are not in the file, for each section that the file contains
     #[arg(long)]
     prune: bool,
 
-    /// Change nothing, and fail if the plan has a change
+    /// Change nothing, and fail if the cluster differs from the file
     #[arg(long, conflicts_with = "execute")]
     check: bool,
 
@@ -98,7 +98,7 @@ pub(crate) struct Apply {
     #[arg(long)]
     protect_records: bool,
 
-    /// Carry out such a plan although the file has `protect-records: true`
+    /// Execute such a plan even if the file has `protect-records: true`
     #[arg(long, conflicts_with = "protect_records")]
     allow_data_loss: bool,
 
@@ -128,7 +128,7 @@ pub(crate) struct Apply {
 
 #[derive(Args, Debug)]
 struct Parts {
-    /// Only these parts; several are separated by commas
+    /// Only these sections, separated by commas
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<Part>,
 }
@@ -136,11 +136,11 @@ struct Parts {
 /// The worker has no default address here. If a cluster is named, the default would belong to another one.
 #[derive(Args, Debug)]
 struct Worker {
-    /// A Connect worker, for connectors and the copies of databases
+    /// A Connect worker, for connectors and database copies
     #[arg(long, value_name = "URL")]
     connect: Option<String>,
 
-    /// An OAuth token, for a worker that checks rights [env: KLAMM_CONNECT_TOKEN]
+    /// An OAuth token, for a worker that enforces ACLs [env: KLAMM_CONNECT_TOKEN]
     #[arg(long, value_name = "TOKEN")]
     connect_token: Option<String>,
 }
@@ -157,7 +157,8 @@ impl Worker {
 
     fn api(&self) -> Result<Api, Failure> {
         let url = self.url().ok_or_else(|| {
-            Failure::usage("connectors and copies of databases need their worker; name it with --connect, or choose parts with --only")
+            Failure::usage("connectors and database copies require a Connect worker; specify it with --connect, or \
+             select sections with --only")
         })?;
         Ok(Api::at(url, self.connect_token.clone()))
     }
@@ -237,9 +238,9 @@ impl Export {
             .as_ref()
             .is_some_and(|topics| topics.contains_key("_schemas"));
         if has_schemas && !wants_schemas && self.parts.only.is_empty() {
-            definitions
-                .unread
-                .push("the schemas are left out; name their registry with --registry".to_owned());
+            definitions.unread.push(
+                "the schemas are left out; specify their registry with --registry".to_owned(),
+            );
         }
 
         // The copies of databases are exported if a worker is known. With `--only copies`, an unknown worker is an
@@ -281,7 +282,7 @@ impl Apply {
         // to another one.
         if wanted.needs_registry() && !self.registry.is_named() {
             return Err(Failure::usage(
-                "the file has schemas; name their registry with --registry, or choose parts with --only",
+                "the file has schemas; specify their registry with --registry, or select sections with --only",
             ));
         }
         let registry = wanted.needs_registry().then(|| self.registry.client());
@@ -339,8 +340,8 @@ impl Apply {
         let mut wanted = read(&self.file)?;
         if self.prune && wanted.file.forbids_pruning {
             return Err(Failure::usage(
-                "--prune would remove all topics and groups but those of the file's queues; if that is meant, give \
-                 the file the parts topics and groups, as `topics: {}`",
+                "--prune would remove all topics and groups except those of the file's queues; if that is \
+                 intended, add topics and groups sections to the file, such as `topics: {}`",
             ));
         }
 
@@ -349,7 +350,7 @@ impl Apply {
             wanted.file.definitions != Definitions::default() || wanted.file.topic_rules.is_some();
         if !has_definitions && !wanted.needs_worker() && wanted.file.records.is_none() {
             return Err(Failure::usage(
-                "the file has none of the parts that --only names",
+                "the file has none of the sections given in --only",
             ));
         }
         Ok(wanted)
@@ -376,10 +377,10 @@ impl Apply {
         let irreversible = &changes.plan.irreversible;
         if !irreversible.is_empty() {
             self.consent
-                .confirm(|| format!("This cannot be taken back:{}", listed(irreversible)))?;
+                .confirm(|| format!("This cannot be undone:{}", listed(irreversible)))?;
         }
         let outcome = changes.make(target, made).await;
-        outcome.context(|| format!("stopped after {made} of {all}, and the same command continues"))
+        outcome.context(|| format!("stopped after {made} of {all}; run the same command to resume"))
     }
 }
 
@@ -410,7 +411,7 @@ fn print_plan(output: &mut Output, changes: &Changes) -> Result<(), Failure> {
     let spared = &changes.plan.spared;
     if !spared.is_empty() {
         output.line(format!(
-            "The cluster has more than the file; --prune shows {} to remove it.",
+            "The cluster has resources that are not in the file; --prune shows {} to remove them.",
             counted(spared.len() as u64, "change")
         ))?;
     }

@@ -61,7 +61,8 @@ fn source_beside(
     match &named {
         Some(brokers) if is_foreign(brokers) && is_by_flag => {
             return Err(Failure::usage(format!(
-                "profile {name} has the brokers {}, and the command also names {brokers}; leave one out",
+                "profile {name} has the brokers {}, but the command also specifies {brokers}; use only \
+                 one of them",
                 profile.brokers()
             )));
         }
@@ -72,8 +73,8 @@ fn source_beside(
 
     match variable(BOOTSTRAP_VARIABLE).filter(is_foreign) {
         Some(brokers) if named.is_none() => Err(Failure::usage(format!(
-            "{PROFILE_VARIABLE} names profile {name}, and {BOOTSTRAP_VARIABLE} the other brokers {brokers}; \
-             unset one, or choose with --profile or --bootstrap-server"
+            "{PROFILE_VARIABLE} selects profile {name}, but {BOOTSTRAP_VARIABLE} specifies different \
+             brokers, {brokers}; unset one, or choose with --profile or --bootstrap-server"
         ))),
         _ => Ok(Source::ProfileOfEnvironment(profile)),
     }

@@ -71,8 +71,8 @@ impl ClientFile {
     }
 
     pub(super) fn parse(shown: String, bytes: &[u8]) -> Result<Self, Failure> {
-        let lines =
-            properties::parse(bytes).context(|| format!("{shown} is no properties file"))?;
+        let lines = properties::parse(bytes)
+            .context(|| format!("{shown} is not a valid properties file"))?;
         Ok(Self {
             shown,
             lines: lines.into(),
@@ -134,7 +134,7 @@ impl ClientFile {
                 pass_over(name, &self.place(line))?;
             } else if encoding::is_misread_utf_8(&line.value) {
                 tracing::warn!(target: LOG_TARGET,
-                    "{}: {name} holds UTF-8, which is read as ISO 8859-1, as Kafka reads it",
+                    "{}: {name} contains UTF-8, but is read as ISO 8859-1, as in Kafka",
                     self.place(line)
                 );
             }

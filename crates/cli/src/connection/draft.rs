@@ -64,7 +64,7 @@ impl Draft {
         } else if !self.take(name, &absolute(name, value, None))? {
             pass_over(name, "--property")?;
             return Err(Failure::usage(format!(
-                "a profile has addresses, logins and timeouts, and not {name}"
+                "a profile stores only addresses, credentials and timeouts, not {name}"
             )));
         }
         Ok(())

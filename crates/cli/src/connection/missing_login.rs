@@ -103,8 +103,9 @@ async fn ask(client: &ClientConfig) -> Option<Failure> {
         if answer.error_code == ErrorCode::UNSUPPORTED_SASL_MECHANISM {
             // The loop goes on, since a later address may serve the client without a login.
             failure.get_or_insert(Failure::new(format!(
-                "{peer} wants a login by {}; set security.protocol, sasl.mechanism and sasl.jaas.config in \
-                 --command-config, or make a profile with klamm profile create NAME --user USER",
+                "{peer} requires authentication with {}; set security.protocol, sasl.mechanism and \
+                 sasl.jaas.config in --command-config, or create a profile with klamm profile create NAME \
+                 --user USER",
                 answer.mechanisms.join(" or ")
             )));
         }

@@ -32,16 +32,15 @@ use crate::terminal::question;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connection {
-    /// Brokers to learn the cluster from; several are separated by commas
-    /// [env: KLAMM_BOOTSTRAP] [default: 127.0.0.1:9092]
+    /// Bootstrap servers, separated by commas [env: KLAMM_BOOTSTRAP] [default: 127.0.0.1:9092]
     #[arg(short = 'b', long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
 
-    /// A properties file of client settings, as Kafka's tools take it
+    /// A client properties file, in the same format as for Kafka's tools
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// A client setting under Kafka's name, which overrides the file
+    /// A Kafka client setting, which overrides the file
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     property: Vec<(String, String)>,
 

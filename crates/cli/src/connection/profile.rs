@@ -70,7 +70,7 @@ impl Profile {
         };
         let brokers = file.get("bootstrap.servers")?.ok_or_else(|| {
             Failure::new(format!(
-                "profile {name} names no brokers; it needs bootstrap.servers, or --bootstrap-server"
+                "profile {name} has no brokers; set bootstrap.servers in it, or use --bootstrap-server"
             ))
         })?;
         Ok(Self {
@@ -131,7 +131,8 @@ impl Profile {
     pub(crate) fn path(name: &str) -> Result<PathBuf, Failure> {
         if !is_name(name) {
             return Err(Failure::usage(format!(
-                "'{name}' cannot be a profile's name, which has up to {NAME_BYTES_MAX} letters, digits, '-' and '_'"
+                "'{name}' is not a valid profile name: use up to {NAME_BYTES_MAX} letters, digits, '-' \
+                 and '_'"
             )));
         }
         Ok(folder()?.join(format!("{name}{EXTENSION}")))
@@ -181,7 +182,7 @@ fn folder() -> Result<PathBuf, Failure> {
         .or_else(|| Some(variable("HOME")?.join(".config/klamm")));
     own.map(|own| own.join("profiles")).ok_or_else(|| {
         Failure::new(format!(
-            "profiles have no folder, since HOME is not set; set {FOLDER_VARIABLE}"
+            "cannot locate the profile directory, because HOME is not set; set {FOLDER_VARIABLE}"
         ))
     })
 }
@@ -198,7 +199,7 @@ fn unknown(name: &str) -> Failure {
     let names = Profile::names().unwrap_or_default();
     let advice = match spelling::nearest(name, names.iter().map(String::as_str), 2) {
         Some(nearest) => format!("did you mean {nearest}?"),
-        None if names.is_empty() => "klamm profile create makes one".to_owned(),
+        None if names.is_empty() => "create one with klamm profile create".to_owned(),
         None => format!("the profiles are {}", names.join(", ")),
     };
     Failure::usage(format!("there is no profile {name}; {advice}"))

@@ -153,12 +153,12 @@ impl Service {
                 self.profile_flag()
             ),
             None => format!(
-                "name it with {flag} or {}, or use a profile",
+                "specify it with {flag} or {}, or use a profile",
                 self.variable()
             ),
         };
         Err(Failure::usage(format!(
-            "no {} is named for {}, and the default {} is not known to belong to that cluster; {remedy}",
+            "no {} is configured for {}, and the default {} is not known to belong to that cluster; {remedy}",
             self.title(),
             connection.cluster_name(),
             self.default_url()
@@ -223,7 +223,7 @@ impl Service {
                 if !is_same(&own, &other) =>
             {
                 Err(Failure::usage(format!(
-                    "{} names another {} than profile {} has; unset it, or choose with --profile",
+                    "{} specifies a different {} from profile {}; unset it, or choose with --profile",
                     self.variable(),
                     self.title(),
                     profile.name()

@@ -16,9 +16,9 @@ use crate::terminal::output::Output;
 use crate::terminal::question::listed;
 
 const EXAMPLES: &str = "\
-The node keeps its files under $TMPDIR and listens on loopback without a login,
-until the command ends. It gets the topics and the groups' offsets, and no
-users, ACLs or quotas.
+The temporary node keeps its files under $TMPDIR and listens on loopback
+without authentication until the command exits. Topics and group offsets are
+restored, but users, ACLs and quotas are not.
 
 Examples:
   klamm backup drill --from /mnt/backup
@@ -27,15 +27,15 @@ Examples:
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Drill {
-    /// The backup's folder or URL
+    /// The backup's directory or URL
     #[arg(long, value_name = "LOCATION")]
     from: String,
 
-    /// Only this topic, or ^PATTERN; may be given several times
+    /// Only this topic, or ^PATTERN; may be repeated
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
 
-    /// Not this topic, or ^PATTERN
+    /// Exclude this topic, or ^PATTERN
     #[arg(long, value_name = "TOPIC")]
     exclude: Vec<String>,
 
@@ -57,7 +57,7 @@ impl Drill {
         // The signals are taken before the node exists, so that its files are removed in any case.
         tokio::select! {
             biased;
-            () = asked_to_stop_or(None) => Err(Failure::new("stopped; the temporary node is removed")),
+            () = asked_to_stop_or(None) => Err(Failure::new("interrupted; the temporary node was removed")),
             outcome = self.drill() => outcome,
         }
     }
@@ -131,7 +131,7 @@ fn show(plan: &Plan, outcome: &DrillOutcome, output: &mut Output) -> Result<(), 
     let comparison = &outcome.comparison;
     if comparison.differences.is_empty() {
         output.line(format!(
-            "Read back {} and {}, and found them equal.",
+            "Read back {} and {}, and they match the backup.",
             counted(comparison.records, "record"),
             counted(plan.groups.len() as u64, "group")
         ))?;
@@ -164,7 +164,7 @@ fn judge(plan: &Plan, outcome: &DrillOutcome) -> Result<(), Failure> {
     }
     if !plan.is_whole {
         return Err(Failure::new(
-            "the restore point is not whole; the warnings say what it lacks",
+            "the restore point is incomplete; the warnings show what is missing",
         ));
     }
     Ok(())

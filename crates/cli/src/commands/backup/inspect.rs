@@ -21,24 +21,25 @@ use klamm_remote::StoreLocation;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Inspect {
-    /// Read and check every object of a backup; needs no cluster
+    /// Read and check every object of a backup; works without a cluster
     #[command(after_help = "\
 Examples:
   klamm backup verify --from /mnt/backup
   klamm backup verify --from /mnt/backup --quick")]
     Verify(Verify),
-    /// Restore the newest point into a temporary node, compare it, and time it; needs no cluster
+    /// Test the newest restore point by restoring it into a temporary node, comparing and timing it; works without
+    /// a cluster
     Drill(Drill),
-    /// List the newest restore points; needs no cluster
+    /// List the newest restore points; works without a cluster
     #[command(after_help = "Examples:\n  klamm backup list --from /mnt/backup --last 5")]
     List(List),
-    /// Show the backups that report to a cluster; needs no store
+    /// Show the backups that report their status to a cluster; needs no access to the backup location
     #[command(after_help = "Examples:\n  klamm backup status")]
     Status(Status),
-    /// Accept the gaps of a backup, so that it is no longer failing; needs no cluster
+    /// Accept a backup's gaps, so that it is no longer reported as failing; works without a cluster
     #[command(after_help = "Examples:\n  klamm backup accept --from /mnt/backup")]
     Accept(Accept),
-    /// Remove the report of a backup that has ended for good; its restore points stay
+    /// Remove the status of a backup that is no longer run; its restore points are kept
     #[command(after_help = "Examples:\n  klamm backup retire /mnt/backup")]
     Retire(Retire),
 }
@@ -55,7 +56,7 @@ pub(super) struct Status {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Accept {
-    /// The backup's folder or URL
+    /// The backup's directory or URL
     #[arg(long, value_name = "LOCATION")]
     from: String,
 
@@ -79,7 +80,7 @@ pub(super) struct Retire {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Verify {
-    /// The backup's folder or URL
+    /// The backup's directory or URL
     #[arg(long, value_name = "LOCATION")]
     from: String,
 
@@ -87,7 +88,7 @@ pub(super) struct Verify {
     #[arg(long, value_name = "NUMBER")]
     point: Option<u64>,
 
-    /// Compare only the sizes of the objects of records
+    /// Check only the sizes of the record objects, without reading them
     #[arg(long)]
     quick: bool,
 
@@ -101,11 +102,11 @@ pub(super) struct Verify {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct List {
-    /// The backup's folder or URL
+    /// The backup's directory or URL
     #[arg(long, value_name = "LOCATION")]
     from: String,
 
-    /// The number of points to show
+    /// The number of restore points to show
     #[arg(long, value_name = "COUNT", default_value_t = 20)]
     last: usize,
 
@@ -192,7 +193,7 @@ impl Verify {
         )];
         if let Some(newest) = verdict.newest {
             lines.push(format!(
-                "restore point {} is of {}",
+                "restore point {} was taken at {}",
                 newest.number,
                 format_time(newest.taken_ms)
             ));
@@ -243,9 +244,9 @@ impl Accept {
     async fn run(&self) -> Result<Vec<String>, Failure> {
         let mut lines = klamm_backup::accept_gaps(self.store.open_existing(&self.from)?).await?;
         let verdict = if lines.is_empty() {
-            "The backup has no open gap."
+            "The backup has no unaccepted gaps."
         } else {
-            "Accepted. The status changes with the backup's next round."
+            "Accepted. The status changes with the backup's next restore point."
         };
         lines.push(verdict.to_owned());
         Ok(lines)
@@ -265,7 +266,9 @@ impl Retire {
                 .await
                 .map_err(|error| Failure::new(error.to_string()))?;
             if listed.iter().any(|backup| backup.place == place) {
-                end_dry_run(&format!("The report of the backup to {place} is removed."))?;
+                end_dry_run(&format!(
+                    "The status of the backup to {place} will be removed."
+                ))?;
             }
         }
 
@@ -275,11 +278,11 @@ impl Retire {
                 .map_err(|error| Failure::new(error.to_string()))?
         {
             Ok(vec![format!(
-                "Removed the report of the backup to {place}."
+                "Removed the status of the backup to {place}."
             )])
         } else {
             Err(Failure::new(format!(
-                "no backup to {place} has reported; `klamm backup status` lists all"
+                "no backup to {place} has reported its status; `klamm backup status` lists all backups"
             )))
         }
     }
@@ -324,8 +327,9 @@ async fn status(command: &Status) -> Result<Report, Failure> {
         );
         if state == State::Overdue {
             lines.push(format!(
-                "{0}: no whole restore point has come in time. Start the backup again; give single runs their \
-                 schedule with --interval; or, if it has ended for good, run: klamm backup retire {1}",
+                "{0}: a complete restore point is overdue. Restart the backup. If it runs with --once, \
+                 declare its schedule with --interval. If it is no longer needed, run: klamm backup \
+                 retire {1}",
                 backup.place, shell_word(&backup.place)
             ));
         }

@@ -26,7 +26,7 @@ use crate::terminal::progress_line::ProgressLine;
 use crate::terminal::quantities::size;
 use crate::terminal::question::Caution;
 
-/// Back up a cluster to an object store or a folder
+/// Back up a cluster to an object store or a directory
 #[derive(Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -42,18 +42,19 @@ Examples:
   # restore it into a temporary node, and compare
   klamm backup drill --from /mnt/backup
 
-The location stores --retention, --interval, the choice of topics and
---allow-torn-transactions. A later run without one of them follows the stored value."
+The backup location stores --retention, --interval, the topic selection and
+--allow-torn-transactions. Later runs that omit one of these options use the
+stored value."
 )]
 pub(crate) struct Backup {
     #[command(subcommand)]
     command: Option<inspect::Inspect>,
 
-    /// A folder, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(long, value_name = "LOCATION", required = true)]
     to: Option<String>,
 
-    /// Make one restore point and end
+    /// Create one restore point and exit
     #[arg(long)]
     once: bool,
 
@@ -61,31 +62,32 @@ pub(crate) struct Backup {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     interval: Option<i64>,
 
-    /// Every time within this span stays restorable; or 'forever' [default: the location's, or 7d]
+    /// How far back in time a restore must be possible, or 'forever' [default: the location's, or 7d]
     #[arg(long, value_name = "DURATION", value_parser = retention)]
     retention: Option<Retention>,
 
-    /// Only this topic, or ^PATTERN; may be given several times
+    /// Only this topic, or ^PATTERN; may be repeated
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
 
-    /// Not this topic, or ^PATTERN
+    /// Exclude this topic, or ^PATTERN
     #[arg(long, value_name = "TOPIC")]
     exclude: Vec<String>,
 
-    /// All topics, in place of the selection that the location stores
+    /// Back up all topics, replacing the selection stored in the backup location
     #[arg(long, conflicts_with_all = ["topic", "exclude"])]
     all_topics: bool,
 
-    /// Count a restore point as whole although a transaction may be half there, and never hold commits
+    /// Never pause transaction commits, and treat a restore point as complete even if it may contain only part of a
+    /// transaction
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     allow_torn_transactions: Option<bool>,
 
-    /// Bytes per second to copy at most, as 50MB
+    /// The maximum copy rate in bytes per second, such as 50MB
     #[arg(long, value_name = "BYTES", value_parser = size)]
     throttle: Option<i64>,
 
-    /// Copy everything again, as after a check has found damage
+    /// Copy everything again, for example after verification has found damage
     #[arg(long)]
     anew: bool,
 
@@ -171,9 +173,9 @@ impl Backup {
             output.flush()?;
             // The problems are what this point lacks, and the earlier gaps that nobody has accepted.
             return match (round.point.lacks.is_empty(), round.problems.is_empty()) {
-                (false, _) => Err(Failure::new("the restore point is not whole")),
+                (false, _) => Err(Failure::new("the restore point is incomplete")),
                 (true, false) => Err(Failure::new(
-                    "the restore point is whole, but an earlier gap is not accepted",
+                    "the restore point is complete, but an earlier gap has not been accepted",
                 )),
                 (true, true) => Ok(()),
             };
@@ -212,14 +214,14 @@ impl Backup {
                 .is_ok_and(|mut files| files.next().is_some())
         };
         if StoreLocation::folder_of(to).is_some_and(is_empty) {
-            return Ok(format!("{to} gets its first restore point."));
+            return Ok(format!("The first restore point will be created in {to}."));
         }
 
         // Opening marks a location that has no backup yet, and listing refuses such a one.
         klamm_backup::points(self.store.open_existing(to)?, 1).await?;
         let backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
         let mut sentences = backup.consequences()?;
-        sentences.push(format!("{to} gets a further restore point."));
+        sentences.push(format!("Another restore point will be created in {to}."));
         Ok(sentences.join("\n"))
     }
 }
@@ -236,7 +238,8 @@ impl StoreOptions {
         match noted.await {
             Ok(()) if has_damage => {
                 note(
-                    "if the newest point needs what is damaged, the backup fails until `klamm backup --anew`",
+                    "if the newest restore point depends on the damaged objects, the backup fails until \
+                     you run `klamm backup --anew`",
                 );
             }
             Ok(()) => {}
@@ -305,7 +308,7 @@ impl StoreOptions {
             .filter(|folder| folder.try_exists().is_ok_and(|exists| !exists))
         {
             Some(folder) => Err(Failure::new(format!(
-                "there is no folder {}; is its volume mounted?",
+                "directory {} does not exist; is its volume mounted?",
                 folder.display()
             ))),
             None => self.open(url),

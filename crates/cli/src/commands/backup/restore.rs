@@ -19,18 +19,18 @@ use crate::terminal::table::Table;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  # the plan; changes nothing
+  # print the plan without changing anything
   klamm restore --from /mnt/backup
-  # everything
+  # restore everything
   klamm restore --from /mnt/backup --execute
-  # one topic as it was two hours ago, beside the present one
+  # restore one topic as it was two hours ago, alongside the current one
   klamm restore --from /mnt/backup --topic orders=old --at 2h --execute")]
 pub(crate) struct Restore {
-    /// The folder or URL of a backup, or of the store of tiered storage
+    /// The directory or URL of a backup, or of a tiered storage location
     #[arg(long, value_name = "LOCATION")]
     from: String,
 
-    /// Carry the plan out; the same command continues an interrupted restore
+    /// Execute the plan; running the same command again resumes an interrupted restore
     #[arg(long)]
     execute: bool,
 
@@ -38,11 +38,11 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
 
-    /// Not this topic, or ^PATTERN
+    /// Exclude this topic, or ^PATTERN
     #[arg(long, value_name = "TOPIC")]
     exclude: Vec<String>,
 
-    /// The state at this time, or this long ago [default: the newest restore point]
+    /// Restore the state at this time, or this long ago [default: the newest restore point]
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "point")]
     at: Option<i64>,
 
@@ -54,39 +54,39 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 
-    /// Replicas of each partition [default: the backup's, as far as there are brokers]
+    /// The replication factor [default: the backup's, limited to the number of brokers]
     #[arg(long, value_name = "COUNT")]
     replication_factor: Option<i16>,
 
-    /// Restore partitions although they lack records
+    /// Restore partitions even if some of their records are missing
     #[arg(long)]
     partial: bool,
 
-    /// Leave out the offsets of groups
+    /// Do not restore group offsets
     #[arg(long)]
     no_groups: bool,
 
-    /// Leave out users, ACLs, quotas, and the settings of brokers and groups
+    /// Do not restore users, ACLs, quotas, or broker and group settings
     #[arg(long)]
     only_topics: bool,
 
-    /// Bring back the users and ACLs that this cluster has deleted since the backup
+    /// Also restore users and ACLs that were deleted from this cluster after the backup
     #[arg(long, conflicts_with = "only_topics")]
     old_rights: bool,
 
-    /// Neither compare nor import the ids of schemas
+    /// Do not compare or import schema ids
     #[arg(long)]
     no_schemas: bool,
 
-    /// Restore although a transaction may be committed in only some partitions
+    /// Restore even if a transaction may be committed in only some partitions
     #[arg(long)]
     allow_torn_transactions: bool,
 
-    /// Restore a topic although its retention will delete all of its records at once
+    /// Restore a topic even if its retention will immediately delete all of its records
     #[arg(long)]
     allow_data_loss: bool,
 
-    /// Restore share groups although they will receive finished records again
+    /// Restore share groups even if completed records will be redelivered
     #[arg(long)]
     allow_duplicates: bool,
 
@@ -112,17 +112,17 @@ impl Restore {
         show(plan, options.moment, &mut output)?;
         if !plan.obstacles.is_empty() {
             return Err(Failure::new(format!(
-                "nothing is restored:\n{}",
+                "nothing was restored:\n{}",
                 plan.obstacles.join("\n")
             )));
         }
 
         if !self.execute {
-            output.line("This is the plan. Add --execute to carry it out.")?;
+            output.line("This is the plan. Add --execute to run it.")?;
             return output.flush();
         }
 
-        let advice = "unfinished topics stay read-only; the same command continues";
+        let advice = "unfinished topics stay read-only; run the same command to resume";
         let outcome = restore
             .execute(&progress())
             .await
@@ -158,7 +158,7 @@ impl Restore {
             let name = renamed.map_or(topic.as_str(), |(old, _)| old).to_owned();
             if names.contains(&name) {
                 return Err(Failure::usage(format!(
-                    "--topic names {name} twice; a restore makes one copy of it"
+                    "--topic specifies {name} twice; a topic can be restored only once per run"
                 )));
             }
             names.push(name);

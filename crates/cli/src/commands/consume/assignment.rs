@@ -128,7 +128,7 @@ pub(crate) async fn ranges(
             };
             if let Some((partition, range)) = moved(|start, wanted| start > wanted) {
                 note(&format!(
-                    "{partition} begins at offset {}: the records before it are deleted",
+                    "{partition} begins at offset {}: earlier records have been deleted",
                     range.start
                 ));
             }

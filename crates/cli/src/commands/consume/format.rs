@@ -40,7 +40,7 @@ impl Format {
             let token = after
                 .chars()
                 .next()
-                .ok_or("the format ends in a lone %; write %% for the sign itself")?;
+                .ok_or("the format ends in a lone %; write %% for a literal %")?;
             match token {
                 '%' => push_text(&mut pieces, b"%"),
                 _ => pieces.push(token_piece(token)?),
@@ -159,7 +159,7 @@ fn token_piece(token: char) -> Result<Piece, String> {
         'S' => Ok(Piece::ValueLength),
         'R' => Ok(Piece::ValueLengthBinary),
         _ => Err(format!(
-            "unknown token %{token}: known are %t %p %o %T %h %k %K %s %S %R and %%"
+            "unknown token %{token}: valid tokens are %t %p %o %T %h %k %K %s %S %R and %%"
         )),
     }
 }

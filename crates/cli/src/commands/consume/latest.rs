@@ -63,7 +63,7 @@ pub(super) async fn print(
 
     if table.keyless > 0 {
         note(&format!(
-            "left out {} without a key",
+            "skipped {} without a key",
             counted(table.keyless, "record")
         ));
     }
@@ -155,9 +155,10 @@ impl Table {
             |number| number.to_string(),
         );
         Some(format!(
-            "warning: found {} in several partitions, such as {shown_key} in partitions {partitions:?} of {topic}. The \
-             newest record counts here, but compaction keeps the value in each partition, so a deleted key can come back. \
-             Delete an old value with a tombstone in its own partition (klamm produce --partition)",
+            "warning: found {} in several partitions, such as {shown_key} in partitions {partitions:?} of \
+             {topic}. The newest record is shown here, but compaction keeps the value in each partition, \
+             so a deleted key can come back. Delete an old value with a tombstone in its own partition \
+             (klamm produce --partition)",
             counted(split.len() as u64, "key")
         ))
     }

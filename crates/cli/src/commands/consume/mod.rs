@@ -37,26 +37,26 @@ use crate::terminal::topic_patterns::topics_matching;
 
 const EXAMPLES: &str = "\
 Examples:
-  # what arrives from now on, until Ctrl-C
+  # new records, until Ctrl-C
   klamm consume greetings
-  # everything that is there
+  # all existing records
   klamm consume greetings --from-beginning --until-end
   # the last ten of every partition
   klamm consume greetings --from -10 -e
   # the topic as a table: the last value of each key
   klamm consume users --latest
-  # of the last two hours
+  # the records of the last two hours
   klamm consume greetings --from 2h --format '%p:%o %k = %s\\n'
   klamm consume orders --from 2h --until 1h
   klamm consume orders --from 2026-03-31T18:00:00Z --json | jq .value
-  # a terminal gets decoded records, and a pipe with --decode
+  # records are decoded on a terminal; in a pipe, add --decode
   klamm consume orders -e --decode | jq .amount
   klamm consume orders -e --schema-file order.proto --message Order
-  # by the decoded fields
+  # filter by decoded fields
   klamm consume orders -e --filter 'amount > 100 and country = \"DE\"'
   # as a member of a group, committing offsets
   klamm consume orders payments --group billing
-  # each record to one of several, and again if it is not finished
+  # as a queue: each record goes to one member, and is redelivered if needed
   klamm consume jobs --share workers
 
 Conditions of --filter, joined by and, or, not and parentheses:
@@ -75,7 +75,7 @@ Tokens of --format (as kcat's):
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Consume {
-    /// The topics to read; ^PATTERN stands for all that match it now
+    /// The topics to read; ^PATTERN selects all topics that currently match
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
 
@@ -98,8 +98,8 @@ pub(crate) struct Consume {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Which records")]
 struct RangeArgs {
-    /// Begin at: beginning, end, an offset, -N for the last N records of each partition, or a time as 2h, a
-    /// datetime or @ with ms since 1970 [default: end, and with --until-end or --until beginning]
+    /// Where to start: beginning, end, an offset, -N for the last N records of each partition, or a time such as
+    /// 2h, a datetime, or @ followed by ms since 1970 [default: end, or beginning with --until-end or --until]
     #[arg(
         short = 'o',
         long,
@@ -113,38 +113,38 @@ struct RangeArgs {
     #[arg(long, conflicts_with = "from")]
     from_beginning: bool,
 
-    /// Stop at the end, as it was at the start
+    /// Stop at the end offsets that the partitions had when the command started
     #[arg(short = 'e', long)]
     until_end: bool,
 
-    /// Stop before this offset or time, or at the present end if that comes first
+    /// Stop before this offset or time, or at the current end if that comes first
     #[arg(long, value_name = "WHERE", value_parser = Position::parse_boundary)]
     until: Option<Boundary>,
 
-    /// Read the committed records to the end, and print only the last of each key, with the key; a key
-    /// whose last value is null is left out
+    /// Read all committed records, and print each key with its latest value; keys whose latest value is null are
+    /// omitted
     #[arg(long, conflicts_with_all = ["group", "share", "timeout"])]
     latest: bool,
 
-    /// Stop after so many records
+    /// Stop after this many records
     #[arg(short = 'n', long, value_name = "N")]
     max_count: Option<u64>,
 
-    /// Stop when nothing has come for so long, as 5s
+    /// Stop if no record arrives for this long, such as 5s
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     timeout: Option<i64>,
 
-    /// Only these partitions, as 0,2-4
+    /// Only these partitions, such as 0,2-4
     #[arg(short, long, value_name = "LIST", value_parser = partition_list, conflicts_with = "group")]
     partitions: Option<Partitions>,
 
-    /// Consume as a member of this group: partitions are shared, offsets committed; --from counts where it
-    /// has none
+    /// Consume as a member of this consumer group, and commit offsets; --from applies only to partitions without a
+    /// committed offset
     #[arg(short, long, value_name = "NAME")]
     group: Option<String>,
 
-    /// Consume as a member of this share group: each record goes to one member, which accepts it when it is
-    /// printed; where the group begins is a setting of the group
+    /// Consume as a member of this share group: each record goes to one member, which acknowledges it once it is
+    /// printed; the start position is a group setting
     #[arg(
         long,
         value_name = "GROUP",
@@ -152,7 +152,8 @@ struct RangeArgs {
     )]
     share: Option<String>,
 
-    /// The group's partitions are assigned by a member that it elects, or the coordinator
+    /// The rebalance protocol: partitions are assigned by the group leader (classic) or by the coordinator
+    /// (consumer)
     #[arg(long, value_name = "PROTOCOL", requires = "group", value_parser = ["classic", "consumer"])]
     group_protocol: Option<String>,
 
@@ -165,9 +166,9 @@ struct RangeArgs {
 type Partitions = Vec<i32>;
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "How they are printed")]
+#[command(next_help_heading = "Output format")]
 struct OutputArgs {
-    /// Print each record by this format; see below
+    /// Print each record in this format; see below
     #[arg(short, long, conflicts_with_all = ["json", "key_separator", "headers_separator", "delimiter"])]
     format: Option<String>,
 
@@ -175,15 +176,15 @@ struct OutputArgs {
     #[arg(short = 'J', long, conflicts_with_all = ["key_separator", "headers_separator", "delimiter", "null_marker"])]
     json: bool,
 
-    /// Print the key and this before the value
+    /// Print the key before the value, followed by this separator
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = separator)]
     key_separator: Option<Bytes>,
 
-    /// Print the headers and this first
+    /// Print the headers first, followed by this separator
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     headers_separator: Option<Bytes>,
 
-    /// The end of a record; \n \t \0 \xHH stand for bytes
+    /// The record delimiter; supports the escapes \n \t \0 \xHH
     #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n", value_parser = unescape)]
     delimiter: Bytes,
 
@@ -336,12 +337,12 @@ impl RangeArgs {
     /// Returns the line that says what the command waits for while no record comes.
     fn awaited(&self) -> &'static str {
         match self.position() {
-            _ if self.has_end() => "waiting for the cluster; Ctrl-C gives up",
+            _ if self.has_end() => "waiting for the cluster; Ctrl-C cancels",
             _ if self.group.is_some() || self.share.is_some() => {
                 "waiting for records that the group has not read; Ctrl-C stops"
             }
             Position::End => "waiting for new records; -e prints the existing ones, Ctrl-C stops",
-            _ => "waiting for more records; -e stops at the end, Ctrl-C now",
+            _ => "waiting for more records; -e stops at the end, Ctrl-C stops now",
         }
     }
 
@@ -444,7 +445,8 @@ fn offset_reset(position: Position, now_ms: i64) -> Result<String, Failure> {
             ))
         }
         Position::Offset(_) | Position::BeforeEnd(_) => Err(Failure::usage(
-            "--group begins at its committed offsets, without one at beginning, end or a time: --from cannot be an offset",
+            "--from cannot be an offset with --group: a group starts at its committed offsets, or \
+             otherwise at beginning, end or a time",
         )),
     }
 }

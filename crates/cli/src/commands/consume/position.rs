@@ -30,14 +30,17 @@ impl Position {
             return Ok(offset);
         }
         time_unless_number(text).map(Self::Time).ok_or_else(|| {
-            format!("'{text}' is no place to begin: give beginning, end, an offset, -N for the last N, or a time as 2h or 2026-03-31T18:00:00Z")
+            format!("'{text}' is not a valid start position: expected beginning, end, an offset, -N for the last \
+             N, or a time such as 2h or 2026-03-31T18:00:00Z")
         })
     }
 
     /// Parses a place that needs no counting of records.
     pub(crate) fn parse_boundary(text: &str) -> Result<Boundary, String> {
         let boundary = Self::parse(text).ok().and_then(Self::boundary);
-        boundary.ok_or_else(|| "give an offset, or a time as 2h or 2026-03-31T18:00:00Z".to_owned())
+        boundary.ok_or_else(|| {
+            "expected an offset, or a time such as 2h or 2026-03-31T18:00:00Z".to_owned()
+        })
     }
 
     /// Fails if this start is after the end that `--until` gives.

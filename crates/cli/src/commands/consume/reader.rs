@@ -120,9 +120,8 @@ impl Reader {
         let lacks_partitions = self.is_member && self.consumer.assignment().is_empty();
         let awaited = self.printer.pause();
         if lacks_partitions {
-            waiting.show(|| {
-                "waiting for the group to hand out partitions; Ctrl-C gives up".to_owned()
-            });
+            waiting
+                .show(|| "waiting for the group to assign partitions; Ctrl-C cancels".to_owned());
         } else if let Some(awaited) = awaited {
             waiting.show(|| awaited.to_owned());
         }

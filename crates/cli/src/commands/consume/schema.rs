@@ -20,8 +20,8 @@ const BOUNDS: Bounds = Bounds {
     decoded_bytes_max: None,
     unknown_schemas_max: 10_000,
 };
-const NO_REGISTRY: &str =
-    "it names a schema, and this cluster's registry is not known; name it with --registry";
+const NO_REGISTRY: &str = "it contains a schema id, but this cluster's schema registry is not known; \
+                           specify it with --registry";
 /// The skipped records that are named one by one.
 const SKIPS_NAMED_MAX: u64 = 10;
 
@@ -31,16 +31,16 @@ const SKIPS_NAMED_MAX: u64 = 10;
     group = ArgGroup::new("strict").multiple(true).args(["schema", "key_schema", "schema_file", "key_schema_file"])
 )]
 pub(super) struct SchemaArgs {
-    /// Print all that can be decoded as JSON, also into a pipe: data with a schema of the registry, and
-    /// Connect's envelope. With --json, keys and values then are objects
+    /// Decode schema registry data and Connect envelopes to JSON, even when writing to a pipe. With --json, keys
+    /// and values are then objects
     #[arg(long)]
     pub(super) decode: bool,
 
-    /// Decode nothing, also at a terminal
+    /// Do not decode records, even on a terminal
     #[arg(long, conflicts_with_all = ["decode", "strict"])]
     pub(super) raw: bool,
 
-    /// Print Avro, Protobuf and JSON Schema values as JSON, and stop at one that has no schema of the registry
+    /// Print Avro, Protobuf and JSON Schema values as JSON, and stop at the first value without a registered schema
     #[arg(long)]
     schema: bool,
 
@@ -48,7 +48,7 @@ pub(super) struct SchemaArgs {
     #[arg(long)]
     key_schema: bool,
 
-    /// Decode values with this .proto, .avsc or .json file, and no registry
+    /// Decode values with this .proto, .avsc or .json file, instead of a registry
     #[arg(long, value_name = "FILE")]
     schema_file: Option<PathBuf>,
 
@@ -64,7 +64,7 @@ pub(super) struct SchemaArgs {
     #[arg(long, value_name = "NAME", requires = "key_schema_file")]
     key_message: Option<String>,
 
-    /// Name a record that does not fit its schema on standard error, and go on
+    /// Report records that do not match their schema on standard error, and continue
     // A share group would accept the record, and so take it from all its members.
     #[arg(long, requires = "strict", conflicts_with = "share")]
     skip_bad_records: bool,
@@ -238,7 +238,7 @@ impl Decoding {
     fn skip(&mut self, fault: &str) -> Result<(), Failure> {
         match &mut self.skipped {
             None => Err(Failure::new(format!(
-                "{fault}; --skip-bad-records goes on behind it"
+                "{fault}; use --skip-bad-records to skip such records"
             ))),
             Some(count) => {
                 *count += 1;
@@ -279,8 +279,8 @@ impl Part {
         // Protobuf silently skips the fields that the file lacks. The file reports this once.
         if let Some(omission) = self.file.as_mut().and_then(SchemaFile::take_omission) {
             note(&format!(
-                "warning: {} is not shown whole, nor are others like it: {omission}; \
-                 the file is older than the record, or needs another --message or --key-message",
+                "warning: {} and similar records are shown only in part: {omission}; the schema file is \
+                 older than the record, or a different --message or --key-message is needed",
                 place()
             ));
         }
@@ -291,7 +291,7 @@ impl Part {
             && !std::mem::replace(&mut self.has_noted_bytes, true)
         {
             note(&format!(
-                "{} is not decoded, nor are others like it: {reason}",
+                "cannot decode {} and similar records: {reason}",
                 place()
             ));
         }

@@ -15,12 +15,13 @@ const CENSUS_RECORDS: u64 = 1000;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Which records")]
 pub(super) struct SelectionArgs {
-    /// Print only records whose decoded fields pass this, as 'amount > 100 and country = "DE"'; see below
+    /// Print only records whose decoded fields match this condition, such as 'amount > 100 and country = "DE"'; see
+    /// below
     // A share group would accept the other records, and so take them from all its members.
     #[arg(long, value_name = "CONDITION", value_parser = parse_filter, conflicts_with = "share")]
     filter: Option<Filter>,
 
-    /// Stop after the filter has looked at so many records
+    /// Stop after the filter has examined this many records
     #[arg(long, value_name = "N", requires = "filter")]
     max_read: Option<u64>,
 }
@@ -80,7 +81,7 @@ impl Selection {
                 .decoding_failure(decoded)
                 .map(|reason| format!(": {reason}"));
             note(&format!(
-                "{} is not JSON, so the filter finds no fields in it and in others like it{}",
+                "{} is not JSON, so the filter finds no fields in it or in similar records{}",
                 record.place(),
                 reason.unwrap_or_default()
             ));
@@ -97,7 +98,7 @@ impl Selection {
         }
         if self.is_spent() {
             note(&format!(
-                "--max-read stops the search after {}",
+                "--max-read stopped the search after {}",
                 counted(self.read, "record")
             ));
         }

@@ -103,7 +103,7 @@ impl Changes {
     /// Makes each change that can destroy records an obstacle.
     pub(super) fn protect_records(&mut self, remedy: &str) {
         let refusals = self.plan.destructive.iter().map(|consequence| {
-            format!("{consequence}, and records are protected; if that is meant, {remedy}")
+            format!("{consequence}, and records are protected; if that is intended, {remedy}")
         });
         self.plan.obstacles.extend(refusals);
     }
@@ -179,7 +179,7 @@ async fn plan_copies(
     let plan = CopiesPlan::make(target.worker()?, cluster.admin, copies, &wanted.folder).await?;
     for name in &plan.spared {
         note(&format!(
-            "the file lacks copy {name}, which only klamm database delete removes"
+            "database copy {name} is not in the file, but is kept; remove it with klamm database delete"
         ));
     }
 

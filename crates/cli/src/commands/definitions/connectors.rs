@@ -20,7 +20,7 @@ pub(super) async fn plan(
     wanted: &BTreeMap<String, Settings>,
     options: &Options,
 ) -> Result<Vec<ConnectorChange>, Failure> {
-    let unreadable = || "the worker's answer".to_owned();
+    let unreadable = || "the worker's response".to_owned();
     let existing = worker.get(&["connectors"]).await?;
     let existing: BTreeSet<String> = serde_json::from_value(existing).context(unreadable)?;
     if options.prunes {
@@ -28,7 +28,7 @@ pub(super) async fn plan(
         // file does not name.
         for name in existing.iter().filter(|name| !wanted.contains_key(*name)) {
             note(&format!(
-                "the file lacks connector {name}, which only klamm connect delete removes"
+                "connector {name} is not in the file, but is kept; remove it with klamm connect delete"
             ));
         }
     }

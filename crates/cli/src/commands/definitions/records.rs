@@ -62,7 +62,7 @@ pub(super) async fn plan(
                 "topic {topic} is compacted, so each of its records needs a key"
             )),
             None if !is_defined => obstacles.push(format!(
-                "topic {topic} has records in the file, but does not exist; add it to the part topics"
+                "topic {topic} has records in the file, but does not exist; add it to the topics section"
             )),
             None | Some(0) if count > 0 => fillings.push(Filling {
                 topic: topic.clone(),
@@ -71,7 +71,8 @@ pub(super) async fn plan(
                 value_subject: subject(topic, "value", subjects),
             }),
             Some(used) if used < count => note(&format!(
-                "topic {topic} has had {}, so none of the file's {count} is written; delete the topic to get them",
+                "topic {topic} has already received {}, so none of the file's {count} records is written; \
+                 delete the topic to load them",
                 counted(used, "record")
             )),
             // The file has no records for the topic, or an earlier run may have written them all.
@@ -155,7 +156,7 @@ impl Filling {
                 && index >= count
             {
                 return Err(Failure::new(format!(
-                    "record {number} is for partition {index}, and the last one is {}",
+                    "record {number} is for partition {index}, and the last partition is {}",
                     count - 1
                 )));
             }
@@ -203,7 +204,7 @@ async fn serializer(
         return Ok(None);
     };
     let what = || format!("subject {subject}");
-    let registry = cluster.registry.ok_or("no registry is named");
+    let registry = cluster.registry.ok_or("no schema registry is specified");
     let registry = registry.context(what)?;
 
     let latest = registry.latest(subject).await.context(what)?;

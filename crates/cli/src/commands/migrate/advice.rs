@@ -9,7 +9,8 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::printable::printable;
 use crate::terminal::question::listed;
 
-const GIVING_UP_ADVICE: &str = "run the command again to continue; `klamm migrate cancel` lets the old cluster take writes again";
+const GIVING_UP_ADVICE: &str = "run the command again to continue; \
+                                `klamm migrate cancel` lets the old cluster accept writes again";
 
 impl From<klamm_exact::Error> for Failure {
     fn from(error: klamm_exact::Error) -> Self {
@@ -21,7 +22,10 @@ impl From<klamm_exact::Error> for Failure {
 pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
     Failure::new(match error {
         Error::Forbidden(reasons) => {
-            format!("the cluster cannot be moved as it is:{}", listed(reasons))
+            format!(
+                "the cluster cannot be migrated in its current state:{}",
+                listed(reasons)
+            )
         }
         Error::AlreadyFinished => format!("{error}; `klamm migrate compare` compares both sides"),
         Error::OutdatedCopies(topics) => {
@@ -35,7 +39,7 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
             )
         }
         Error::NotCatchingUp(problems) => {
-            format!("the copies do not catch up:{}", listed(problems))
+            format!("the copies are not catching up:{}", listed(problems))
         }
         Error::NothingCopied => format!("{error}; run `klamm migrate --execute` first"),
         Error::ActiveGroups(groups) => format!(
@@ -51,7 +55,7 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
         ),
         Error::GaveUp(reason) => return gave_up(failure(*reason, new_servers)),
         Error::Unsettled(problems) => format!(
-            "the new cluster takes the writes, but leave the clients stopped until this is put right and the \
+            "the new cluster accepts writes, but keep the clients stopped until this is fixed and the \
              command succeeds:{}",
             listed(problems)
         ),
@@ -64,7 +68,9 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
 }
 
 pub(super) fn gave_up(reason: Failure) -> Failure {
-    Failure::new(format!("the switch gave up: {reason}\n{GIVING_UP_ADVICE}"))
+    Failure::new(format!(
+        "the switchover was aborted: {reason}\n{GIVING_UP_ADVICE}"
+    ))
 }
 
 pub(super) fn show_notice(notice: Notice<'_>) {

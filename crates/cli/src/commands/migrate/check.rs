@@ -13,14 +13,14 @@ use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
-/// Show which parts of a Kafka cluster would not work on Klamm, and how to move it
+/// Show which parts of a Kafka cluster would not work on Klamm, and how to migrate it
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The exit code is 1 if something forbids the move.
+The exit code is 1 if something blocks the migration.
 
 Examples:
   klamm migrate check --from kafka:9092 --from-config admin.properties
-  # also whether the new cluster is fit
+  # also check that the new cluster is suitable
   klamm migrate check --from kafka:9092 --to klamm:9092")]
 pub(super) struct Check {
     /// Print JSON
@@ -80,16 +80,19 @@ fn advice(way: Way) -> (&'static str, &'static str) {
     match way {
         Way::NodeByNode => (
             "node-by-node",
-            "The way: node by node. Stop a node, run `klamm start --config server.properties` on its disks, and wait for \
-             `klamm cluster health`.\nClients keep their addresses, and users their passwords. `klamm migrate` into a new cluster works too.",
+            "Migration path: node by node. Stop a node, run `klamm start --config server.properties` on \
+             its disks, and wait for `klamm cluster health`.\nClients keep their addresses, and users \
+             their passwords. `klamm migrate` into a new cluster works too.",
         ),
         Way::ExactMirror => (
             "exact-mirror",
-            "The way: an exact mirror into a new cluster, with `klamm migrate --from OLD --to NEW`. Clients keep their offsets.",
+            "Migration path: an exact mirror into a new cluster, with `klamm migrate --from OLD --to \
+             NEW`. Clients keep their offsets.",
         ),
         _ => (
             "mirror-maker",
-            "The way: an upgrade of Kafka first, or `klamm mirror`, which translates the groups' offsets.",
+            "Migration path: upgrade Kafka first, or use `klamm mirror`, which translates the groups' \
+             offsets.",
         ),
     }
 }

@@ -44,7 +44,7 @@ impl Migrate {
         if !irreversible.is_empty() {
             self.consent.confirm(|| {
                 format!(
-                    "In the new cluster, this cannot be taken back:{}",
+                    "In the new cluster, this cannot be undone:{}",
                     listed(irreversible)
                 )
             })?;
@@ -58,10 +58,10 @@ impl Migrate {
                 // With `--once`, a success means that the copies have caught up. Without it, a signal is a normal end.
                 if self.once {
                     Err(Failure::new(
-                        "stopped before the copies had caught up; the same command continues",
+                        "stopped before the copies had caught up; run the same command to resume",
                     ))
                 } else {
-                    output.line("Stopped; the same command continues.")
+                    output.line("Stopped; run the same command to resume.")
                 }
             }
             outcome = self.copy(&copying, output) => outcome,
@@ -101,20 +101,26 @@ impl Migrate {
         let end = copying.run(self.once, &mut show).await;
         line.clear();
         match end.map_err(|error| self.clusters.failure(error))? {
-            End::Finished => output.line("The move is finished, so copying has ended."),
+            End::Finished => output.line("The migration is finished, so copying has stopped."),
             End::Left => printed,
         }
     }
 
     fn show_caught_up(&self, output: &mut Output) -> Result<(), Failure> {
-        let further = if self.once { "" } else { ", and are kept so" };
+        let further = if self.once {
+            ""
+        } else {
+            ", and are being kept up to date"
+        };
         output.line(format!("The copies have caught up{further}. {NEXT}"))?;
         output.flush()
     }
 }
 
 fn show_plan(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
-    output.line("The topics are copied with their settings, offsets and groups. Beside them the new cluster gets:")?;
+    output.line(
+        "The topics are copied with their settings, offsets and groups. The new cluster also gets:",
+    )?;
     for change in &plan.changes {
         output.line(format!("  {}", printable(&change.to_string())))?;
     }

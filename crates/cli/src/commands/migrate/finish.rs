@@ -19,26 +19,28 @@ use crate::terminal::progress_line::ProgressLine;
 use crate::terminal::quantities::duration_or_seconds;
 use crate::terminal::question::{Caution, listed};
 
-/// Switch over: stop the writes to the old cluster, copy the rest, compare both, and open the new one
+/// Switch over: stop writes to the old cluster, copy the remaining records, compare both, and enable writes to the
+/// new one
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   # after the clients have stopped
   klamm migrate finish --from kafka:9092 --to klamm:9092")]
 pub(super) struct Finish {
-    /// Go on although groups have members in the old cluster; they read again what they commit from now on
+    /// Continue even if groups have members in the old cluster; anything that they consume there from now on is
+    /// consumed again
     #[arg(long)]
     ignore_members: bool,
 
-    /// Continue although share groups would receive finished records again
+    /// Continue even if completed records would be redelivered to share groups
     #[arg(long)]
     allow_duplicates: bool,
 
-    /// Continue although topics whose names begin with __ stay behind in the old cluster
+    /// Continue even if topics whose names begin with __ stay behind in the old cluster
     #[arg(long)]
     allow_data_loss: bool,
 
-    /// How long each step is tried, such as the wait for open transactions
+    /// The timeout for each step, such as waiting for open transactions
     #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = duration_or_seconds)]
     timeout: Duration,
 
@@ -89,7 +91,7 @@ impl Finish {
             self.caution.confirm(|| consequence(switch.outlook()))?;
         }
         self.caution.announce(|| {
-            "The new cluster takes the writes already, and an unfinished switch is completed."
+            "The new cluster already accepts writes; any unfinished switchover will be completed."
                 .to_owned()
         })?;
 
@@ -120,7 +122,8 @@ fn consequence(outlook: &Outlook) -> String {
         format!(" These users cannot log in there yet:{}", listed(users))
     };
     format!(
-        "The old cluster stops taking writes to {topics}, and the new one takes them instead.{locked}"
+        "The old cluster will stop accepting writes to {topics}, and the new one will accept them \
+         instead.{locked}"
     )
 }
 
@@ -170,7 +173,7 @@ impl Compare {
 
         for (heading, items) in [
             (
-                "Groups that have read on in the new cluster",
+                "Groups that have advanced in the new cluster",
                 &records.advanced_groups,
             ),
             ("Groups that only the new cluster has", &records.own_groups),
@@ -249,7 +252,7 @@ pub(super) async fn cancel(clusters: &Clusters, output: &mut Output) -> Result<(
         .await
         .map_err(|error| clusters.failure(error))?;
     output.line(format!(
-        "Lifted the fence of {} in the old cluster.",
+        "Unfenced {} in the old cluster.",
         counted(lifted.len() as u64, "topic")
     ))
 }

@@ -18,30 +18,30 @@ use crate::terminal::question::Consent;
 
 const EXAMPLES: &str = "\
 Examples:
-  # what would not work, and which way to take
+  # show incompatibilities and the migration path
   klamm migrate check --from kafka:9092
-  # the plan; then copy, while the clients go on with Kafka
+  # print the plan; then copy, while the clients keep using Kafka
   klamm migrate --from kafka:9092 --to klamm:9092
   klamm migrate --from kafka:9092 --to klamm:9092 --execute
   # with the clients stopped: compare both sides, and switch over
   klamm migrate finish --from kafka:9092 --to klamm:9092";
 
-/// Move topics, groups, ACLs, quotas and schemas from Apache Kafka
+/// Migrate topics, groups, ACLs, quotas and schemas from Kafka
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
 pub(crate) struct Migrate {
     #[command(subcommand)]
     step: Option<Step>,
 
-    /// Copy, and keep the copies up to date until the move is finished; the old cluster is only read
+    /// Copy, and keep the copies up to date until the migration is finished; the old cluster is only read
     #[arg(short = 'x', long)]
     execute: bool,
 
-    /// End once the copies have caught up
+    /// Exit once the copies have caught up
     #[arg(long, requires = "execute")]
     once: bool,
 
-    /// Bytes per second to copy at most, as 50MB
+    /// The maximum copy rate in bytes per second, such as 50MB
     #[arg(long, value_name = "BYTES", value_parser = size)]
     throttle: Option<i64>,
 
@@ -57,7 +57,7 @@ enum Step {
     Check(check::Check),
     Finish(finish::Finish),
     Compare(finish::Compare),
-    /// Let the old cluster take writes again after a finish that gave up
+    /// Let the old cluster accept writes again after a failed klamm migrate finish
     #[command(after_help = "Examples:\n  klamm migrate cancel --from kafka:9092 --to klamm:9092")]
     Cancel(Clusters),
 }

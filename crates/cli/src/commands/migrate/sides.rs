@@ -17,11 +17,11 @@ pub(super) struct Clusters {
     #[arg(long, value_name = "HOST:PORT")]
     from: Option<String>,
 
-    /// Its client settings, as Kafka's tools take them
+    /// The old cluster's client properties file, as for Kafka's tools
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
 
-    /// Its schema registry
+    /// The old cluster's schema registry
     #[arg(long, value_name = "URL")]
     from_registry: Option<String>,
 
@@ -33,15 +33,15 @@ pub(super) struct Clusters {
     #[arg(long, value_name = "HOST:PORT")]
     to: Option<String>,
 
-    /// Its client settings
+    /// The new cluster's client properties file
     #[arg(long, value_name = "FILE", requires = "to")]
     to_config: Option<PathBuf>,
 
-    /// Its schema registry
+    /// The old cluster's schema registry
     #[arg(long, value_name = "URL", requires_all = ["to", "from_registry"])]
     to_registry: Option<String>,
 
-    /// The same file for that registry
+    /// The equivalent of --from-registry-config for the new registry
     #[arg(long, value_name = "FILE", requires = "to_registry")]
     to_registry_config: Option<PathBuf>,
 }
@@ -53,7 +53,7 @@ impl Clusters {
         let servers = self
             .from
             .as_ref()
-            .ok_or_else(|| Failure::usage("name the old cluster with --from HOST:PORT"))?;
+            .ok_or_else(|| Failure::usage("specify the old cluster with --from HOST:PORT"))?;
         open_side(
             OLD,
             servers,
@@ -69,7 +69,7 @@ impl Clusters {
         };
         if self.from_registry.is_some() && self.to_registry.is_none() {
             return Err(Failure::usage(
-                "name the registry that gets the schemas with --to-registry",
+                "specify the target schema registry with --to-registry",
             ));
         }
 
@@ -87,7 +87,7 @@ impl Clusters {
         let old = self.old()?;
         let new = self
             .new_if_named()?
-            .ok_or_else(|| Failure::usage("name the new cluster with --to HOST:PORT"))?;
+            .ok_or_else(|| Failure::usage("specify the new cluster with --to HOST:PORT"))?;
         let throttle = throttle.map(i64::unsigned_abs);
         Ok(Move::new(old, new, throttle, advice::show_notice))
     }

@@ -10,12 +10,12 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
 
-/// Practise a fail-over without changing anything, and show what it would lose at this moment
+/// Simulate a failover without changing anything, and show what it would lose right now
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   klamm mirror drill --config mm2.properties
-  # for a scheduled check: exits with 1 at a problem or a larger loss
+  # for a scheduled check: exits with 1 on a problem or a larger loss
   klamm mirror drill --max-lost 1000 --json")]
 pub(super) struct Drill {
     #[command(flatten)]

@@ -100,7 +100,8 @@ fn summary(report: &Report, tense: Tense) -> String {
 
     match report.silence_ms {
         Some(ms) if report.source_error.is_some() => format!(
-            "{label}: {amount}, and all that the source took after the mirror last saw it, {:.1} s ago.",
+            "{label}: {amount}, plus everything that was written to the source after the mirror last saw \
+             it, {:.1} s ago.",
             ms as f64 / 1000.0
         ),
         _ => format!("{label}: {amount}."),

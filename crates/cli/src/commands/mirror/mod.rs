@@ -25,21 +25,21 @@ const SLOW_START: Duration = Duration::from_secs(8);
 
 const EXAMPLES: &str = "\
 Examples:
-  # a MirrorMaker 2 file, as it is; nodes with one file share the work
+  # use an existing MirrorMaker 2 file; nodes with the same file share the work
   klamm mirror --config mm2.properties
   # only the flows into cluster B, with /metrics
   klamm mirror --config mm2.properties --clusters B --listen 127.0.0.1:9404
-  # the same offsets on the target, for a fail-over with `klamm mirror promote`
+  # preserve offsets on the target, for failover with `klamm mirror promote`
   klamm mirror --config mm2.properties --exact
   klamm mirror status --config mm2.properties
 
-The smallest file:
+A minimal file:
   clusters = A, B
   A.bootstrap.servers = a:9092
   B.bootstrap.servers = b:9092
   A->B.enabled = true";
 
-/// Copy topics and the offsets of groups between clusters
+/// Replicate topics and group offsets between clusters
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
 pub(crate) struct Mirror {
@@ -84,8 +84,8 @@ struct FileOptions {
 impl Mirror {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         klamm_node::process::raise_open_files_limit();
-        let runtime =
-            tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
+        let runtime = tokio::runtime::Runtime::new()
+            .context(|| "cannot start the runtime threads".to_owned())?;
         let mut output = Output::stdout();
         runtime
             .block_on(self.dispatch(&mut output))

@@ -11,7 +11,7 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
-/// Show where groups continue on the target, and commit these offsets there
+/// Show the translated offsets of groups on the target, and optionally commit them
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -19,14 +19,14 @@ Examples:
   # cluster A is lost: move all groups to B, then start their consumers
   klamm mirror offsets --apply --clusters B")]
 pub(super) struct Offsets {
-    /// Groups; all that have checkpoints if none is named
+    /// Group names [default: all groups with checkpoints]
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
 
     #[command(flatten)]
     file: FileOptions,
 
-    /// Commit the offsets on the target; none moves backwards
+    /// Commit the offsets on the target; offsets never move backwards
     #[arg(long)]
     apply: bool,
 

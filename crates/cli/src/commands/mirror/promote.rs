@@ -18,11 +18,11 @@ use crate::terminal::printable::printable;
 use crate::terminal::quantities::duration_or_seconds;
 use crate::terminal::question::Caution;
 
-/// Fail over to an exact mirror: fence the source, copy the rest, and make the copies writable
+/// Fail over to an exact mirror: fence the source, copy the remaining records, and make the copies writable
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  # planned: nothing is lost, and the old side becomes the copy
+  # planned failover: nothing is lost, and the old source becomes the mirror
   klamm mirror promote --config mm2.properties --reverse
   # the source is gone
   klamm mirror promote --force --reverse
@@ -39,15 +39,15 @@ pub(super) struct Promote {
     #[arg(long)]
     force: bool,
 
-    /// Make the old side a copy of the new one; records that only it has are saved in a topic
+    /// Make the old source a mirror of the new one; records that exist only there are saved to a topic
     #[arg(long)]
     reverse: bool,
 
-    /// Lift the fences of a promotion that failed
+    /// Unfence the source after a failed promotion
     #[arg(long, conflicts_with_all = ["force", "reverse", "json", "dry_run"])]
     cancel: bool,
 
-    /// How long each step is tried, such as the wait for open transactions [default: 90s, with --force 15s]
+    /// The timeout for each step, such as waiting for open transactions [default: 90s, with --force 15s]
     #[arg(long, value_name = "DURATION", value_parser = duration_or_seconds)]
     timeout: Option<Duration>,
 
@@ -68,7 +68,7 @@ impl Promote {
             if self.cancel {
                 let topics = counted(mirror.cancel_promotion().await?.len() as u64, "topic");
                 output.line(format!(
-                    "Lifted the fence of {topics} in cluster {}.",
+                    "Unfenced {topics} in cluster {}.",
                     printable(&mirror.flow().source)
                 ))?;
                 continue;
@@ -97,7 +97,7 @@ impl Promote {
         let target = mirrors[0].flow().target.clone();
         if mirrors.iter().any(|mirror| mirror.flow().target != target) {
             return Err(Failure::usage(
-                "the flows have several targets; name the one to promote with --clusters",
+                "the flows have several targets; specify the one to promote with --clusters",
             ));
         }
 
@@ -119,10 +119,10 @@ impl Promote {
         match (chosen.is_empty(), has_promoted) {
             (false, _) => Ok(chosen),
             (true, true) => Err(Failure::new(format!(
-                "cluster {target} is promoted already; to fail back, name the other one with --clusters"
+                "cluster {target} is already promoted; to fail back, specify the other one with --clusters"
             ))),
             (true, false) => Err(Failure::new(format!(
-                "cluster {target} has no copies to promote; `klamm mirror --exact` makes them"
+                "cluster {target} has no copies to promote; `klamm mirror --exact` creates them"
             ))),
         }
     }
@@ -131,12 +131,13 @@ impl Promote {
         let source = &mirror.flow().source;
         let target = &mirror.flow().target;
         let loss = if self.force {
-            " Records that are not copied yet are lost."
+            " Records that have not been copied yet will be lost."
         } else {
             ""
         };
         format!(
-            "Cluster {source} stops taking writes, and cluster {target} takes them instead.{loss}"
+            "Cluster {source} will stop accepting writes, and cluster {target} will accept them \
+             instead.{loss}"
         )
     }
 

@@ -35,7 +35,7 @@ pub(super) struct Status {
     #[command(flatten)]
     file: FileOptions,
 
-    /// Print the table once, as into a pipe
+    /// Print the table once, instead of refreshing it
     #[arg(long)]
     once: bool,
 
@@ -136,7 +136,7 @@ async fn watch(flows: &mut [Watched], output: &mut Output) -> Result<(), Failure
         };
 
         output.bytes(&[CLEAR_SCREEN, shown.as_bytes()].concat())?;
-        output.line(format!("\n{}; Ctrl-C ends{more}", format_time(now_ms())))?;
+        output.line(format!("\n{}; Ctrl-C quits{more}", format_time(now_ms())))?;
         tokio::time::sleep(REFRESH).await;
     }
 }

@@ -107,12 +107,12 @@ impl<'a> Deliverer<'a> {
         Err(match self.written {
             0 => failure,
             _ if self.all_or_nothing => {
-                Failure::new(format!("{failure} (nothing went to {topic})"))
+                Failure::new(format!("{failure} (nothing was written to {topic})"))
             }
             count => {
                 let written = counted(count, "record");
                 Failure::new(format!(
-                    "{failure} (before that, {written} went to {topic})"
+                    "{failure} (before that, {written} had been written to {topic})"
                 ))
             }
         })
@@ -124,14 +124,14 @@ impl<'a> Deliverer<'a> {
         };
         match *code {
             ErrorCode::MESSAGE_TOO_LARGE => {
-                "; klamm topic alter --config max.message.bytes=N allows more"
+                "; raise the limit with klamm topic alter --config max.message.bytes=N"
             }
             // The code stands for many faults, and a compacted topic has no code of its own for a missing key.
             ErrorCode::INVALID_RECORD if self.has_keyless && self.may_be_compacted().await => {
-                "; --key or --key-separator gives records one"
+                "; set a key with --key or --key-separator"
             }
             ErrorCode::INVALID_PRODUCER_EPOCH => {
-                "; the transaction was aborted, --property transaction.timeout.ms=N gives it more time"
+                "; the transaction was aborted; allow more time with --property transaction.timeout.ms=N"
             }
             _ => "",
         }
@@ -232,8 +232,8 @@ impl<'a> Deliverer<'a> {
             self.is_placement_watched = false;
             self.progress.clear();
             note(&format!(
-                "{position}: the input names other partitions for its keys than producers choose in {}, so a key may \
-                 end up in two; leave \"partition\" out, or use klamm topic copy",
+                "{position}: the input assigns its keys to other partitions than producers choose in {}, \
+                 so a key may end up in two partitions; omit \"partition\", or use klamm topic copy",
                 self.topic
             ));
         }
@@ -314,7 +314,8 @@ fn not_sent(position: InputPosition<'_>, error: SendError) -> Failure {
             topic,
             code: ErrorCode::POLICY_VIOLATION,
         } => Failure::new(format!(
-            "topic {topic} does not exist, and a rule for topics refuses to create it; klamm topic create says why"
+            "topic {topic} does not exist, and a topic rule prevents its creation; klamm topic create \
+             says why"
         )),
         SendError::UnknownTopic { topic, code } => {
             Failure::new(format!("topic {topic}: {}", explain_code(code)))

@@ -29,7 +29,7 @@ pub(super) async fn check(admin: &Admin, topic: &str, create: bool) -> Result<bo
         }
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => match nearest_topic(admin, topic).await? {
             Some(nearest) => Err(Failure::new(format!(
-                "there is no topic {topic}; did you mean {nearest}? --create makes a new one"
+                "there is no topic {topic}; did you mean {nearest}? --create creates a new one"
             ))),
             None => Ok(false),
         },

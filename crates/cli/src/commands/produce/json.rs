@@ -31,19 +31,21 @@ type Fields<'l> = BTreeMap<String, &'l RawValue>;
 /// Why a line is no record.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(crate) enum JsonError {
-    #[error("it is no JSON: {0}")]
+    #[error("it is not valid JSON: {0}")]
     Syntax(String),
-    #[error("character {0} is not UTF-8, in which JSON is written; iconv -t UTF-8 converts files")]
+    #[error(
+        "character {0} is not valid UTF-8, which JSON requires; convert the file with iconv -t UTF-8"
+    )]
     Encoding(usize),
-    #[error("a JSON object has to be on one line: jq -c . FILE writes it so")]
+    #[error("each JSON object must be on a single line; convert the file with jq -c . FILE")]
     SeveralLines,
-    #[error("it is a JSON array, not a record on each line: jq -c '.[]' FILE makes lines of it")]
+    #[error("it is a JSON array, not one record per line; convert the file with jq -c '.[]' FILE")]
     Array,
-    #[error("it is no JSON object, as {{\"key\": \"k\", \"value\": \"v\"}}")]
+    #[error("it is not a JSON object such as {{\"key\": \"k\", \"value\": \"v\"}}")]
     NotAnObject,
     #[error(
-        "unknown field '{0}': known are key, value, headers, partition, timestamp, key_base64, value_base64; \
-         without --json every line is the value as it is"
+        "unknown field '{0}': valid fields are key, value, headers, partition, timestamp, key_base64, \
+         value_base64; without --json each line is used as the value unchanged"
     )]
     UnknownField(String),
     #[error("'{field}' is {found}, not {wanted}")]
@@ -52,7 +54,7 @@ pub(crate) enum JsonError {
         wanted: &'static str,
         found: String,
     },
-    #[error("both '{0}' and '{0}_base64' are there")]
+    #[error("both '{0}' and '{0}_base64' are present; use only one")]
     Twice(&'static str),
 }
 
@@ -232,7 +234,7 @@ fn take_partition(fields: &mut Fields<'_>) -> Result<Option<i32>, JsonError> {
     let partition = value.get().parse().ok().filter(|partition| *partition >= 0);
     partition
         .map(Some)
-        .ok_or_else(|| wrong("partition", "the number of a partition", value))
+        .ok_or_else(|| wrong("partition", "a partition number", value))
 }
 
 /// Takes the timestamp: milliseconds since 1970, or a datetime.
@@ -381,11 +383,14 @@ mod tests {
     #[test]
     fn what_is_wrong_is_named() {
         let table = [
-            ("7", "it is no JSON object"),
+            ("7", "it is not a JSON object"),
             ("[]", "jq -c '.[]'"),
             ("[", "jq -c '.[]'"),
-            ("{", "on one line"),
-            ("key: 1", "it is no JSON: expected value at character 1"),
+            ("{", "on a single line"),
+            (
+                "key: 1",
+                "it is not valid JSON: expected value at character 1",
+            ),
             (r#"{"vlaue":"x"}"#, "unknown field 'vlaue'"),
             (
                 r#"{"key":"a","key_base64":"YQ=="}"#,

@@ -47,11 +47,11 @@ Examples:
   klamm produce pictures --whole-files a.png b.png
   klamm produce orders --transactional orders.txt  # all of it, or nothing
 
-To copy a topic, use klamm topic copy. It leaves aborted records out, keeps each
-key in one partition, and carries the schemas.
+To copy a topic, use klamm topic copy. It skips aborted records, keeps each key
+in one partition, and copies the schemas.
 
-With --json every line is an object; all fields are optional, and bytes that
-are no text come as value_base64. The output of kcat -J works too.
+With --json, every line is an object. All fields are optional, and binary
+values go in value_base64. The output of kcat -J works too.
   {\"key\": \"k\", \"value\": \"v\", \"headers\": {\"h\": \"1\"}, \"partition\": 0}";
 
 /// Write each line of standard input or of files to a topic
@@ -85,10 +85,10 @@ pub(crate) struct Produce {
 }
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "How the input is read")]
+#[command(next_help_heading = "Input format")]
 struct InputArgs {
-    /// The end of a record, byte for byte; \n \t \0 \xHH stand for bytes [default: the end of a line, as Unix
-    /// or as Windows writes it]
+    /// The record delimiter, matched exactly; supports the escapes \n \t \0 \xHH [default: a Unix or Windows line
+    /// ending]
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = separator)]
     delimiter: Option<Bytes>,
 
@@ -100,7 +100,7 @@ struct InputArgs {
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     headers_separator: Option<Bytes>,
 
-    /// A key, value or header value that equals this is null; an empty one to make empty values null
+    /// Treat a key, value or header value that equals this text as null; pass '' to make empty values null
     #[arg(short = 'Z', long, value_name = "TEXT", value_parser = unescape)]
     null_marker: Option<Bytes>,
 
@@ -119,23 +119,23 @@ type Bytes = Vec<u8>;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "For every record")]
 struct RecordArgs {
-    /// This key, where the input gives none
+    /// The key for records that have none in the input
     #[arg(short, long, value_name = "TEXT")]
     key: Option<String>,
 
-    /// A header before those of the input; may be repeated. A name alone is a header of null
+    /// A header to add before those in the input; may be repeated. A name without a value gives a null header
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = text::header_argument)]
     header: Vec<Header>,
 
-    /// This partition, where the input names none; otherwise the key decides
+    /// The partition for records that have none in the input; by default the key determines it
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
 
-    /// How a key chooses its partition [default: murmur2]
+    /// The partitioner that maps keys to partitions [default: murmur2]
     #[arg(long, value_name = "NAME", value_parser = placement::choice_parser(), conflicts_with_all = ["partition", "due"])]
     partitioner: Option<PartitionerChoice>,
 
-    /// This create time, where the input gives none: a datetime, milliseconds since 1970, or an age
+    /// The timestamp for records that have none in the input: a datetime, milliseconds since 1970, or an age
     #[arg(long, value_name = "TIME", value_parser = |text: &str| time::parse_time(text, time::now_ms()))]
     timestamp: Option<i64>,
 }
@@ -151,11 +151,11 @@ struct DeliveryArgs {
     #[arg(long, value_name = "0|1|all")]
     acks: Option<String>,
 
-    /// Write all of the input or nothing: readers of committed records see it as a whole, at the end
+    /// Write all input in one transaction: read_committed consumers see all of it at the end, or none of it
     #[arg(long, conflicts_with = "acks")]
     transactional: bool,
 
-    /// Print where every record went, as partition and offset
+    /// Print the partition and offset of every record written
     #[arg(long)]
     print_offsets: bool,
 
@@ -223,7 +223,7 @@ impl Produce {
         }
         if is_typed && io::stderr().is_terminal() {
             note(&format!(
-                "type the records for {}, one on each line; Ctrl-D ends",
+                "type the records for {}, one per line; press Ctrl-D to finish",
                 route.topic
             ));
         }
@@ -232,7 +232,7 @@ impl Produce {
             biased;
             // An open transaction would hold up read_committed consumers until its time-out.
             Ok(()) = asked_to_stop(), if is_transactional => {
-                Err(Failure::new(format!("interrupted (nothing went to {})", route.topic)))
+                Err(Failure::new(format!("interrupted (nothing was written to {})", route.topic)))
             }
             delivered = deliverer.deliver_all(chunks) => delivered,
         };
@@ -256,7 +256,7 @@ impl Produce {
 
         if written > 0 && !exists && !self.delivery.create {
             note(&format!(
-                "made the topic {}, which did not exist",
+                "created the topic {}, which did not exist",
                 route.topic
             ));
         }

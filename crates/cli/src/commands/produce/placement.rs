@@ -22,10 +22,10 @@ fn partitioner_values() -> Vec<PossibleValue> {
     vec![
         PossibleValue::new("murmur2")
             .alias("murmur2_random")
-            .help("As Java's client, franz-go and Klamm place keys"),
+            .help("The default of the Java client, franz-go and Klamm"),
         PossibleValue::new("crc32")
             .aliases(["consistent", "consistent_random"])
-            .help("As librdkafka and the clients that are built on it place keys"),
+            .help("The default of librdkafka and the clients built on it"),
     ]
 }
 
@@ -46,7 +46,8 @@ pub(crate) fn partitioner_parser() -> impl TypedValueParser<Value = Partitioner>
 pub(super) fn choice_parser() -> impl TypedValueParser<Value = PartitionerChoice> {
     let mut values = partitioner_values();
     values.push(
-        PossibleValue::new("auto").help("As the topic's newest keys are placed; requires READ"),
+        PossibleValue::new("auto")
+            .help("Detect the partitioner from the topic's newest keys; requires READ"),
     );
     PossibleValuesParser::new(values).map(|name| match name.as_str() {
         "auto" => PartitionerChoice::Detected,
@@ -61,8 +62,8 @@ pub(super) async fn detect(admin: &Admin, topic: &str) -> Result<Partitioner, Fa
     };
     placement.partitioner().ok_or_else(|| {
         Failure::new(format!(
-            "no single partitioner explains the newest keys of {topic}, as after partitions were added; \
-             specify --partitioner murmur2 or crc32"
+            "no single partitioner matches the newest keys of {topic}, as happens after partitions are \
+             added; specify --partitioner murmur2 or crc32"
         ))
     })
 }
@@ -72,8 +73,9 @@ pub(super) async fn warn_of_other_partitioner(admin: &Admin, topic: &str) {
     let sampled = tokio::time::timeout(WARNING_PATIENCE, sample(admin, topic)).await;
     if matches!(sampled, Ok(Ok(Some(placement))) if placement.proves(Partitioner::Crc32)) {
         note(&format!(
-            "warning: the keys of {topic} are placed as librdkafka does it, so these records may go to other \
-             partitions than the earlier ones with their keys, and tombstones may delete nothing; add --partitioner crc32"
+            "warning: the keys of {topic} were partitioned with librdkafka's partitioner, so these \
+             records may go to other partitions than earlier records with the same keys, and tombstones \
+             may delete nothing; add --partitioner crc32"
         ));
     }
 }

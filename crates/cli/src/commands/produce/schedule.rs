@@ -13,17 +13,17 @@ use super::record::Header;
 use crate::terminal::failure::{Failure, note};
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Delivery at a later time, by klamm schedule")]
+#[command(next_help_heading = "Delayed delivery (see klamm schedule)")]
 pub(super) struct ScheduleArgs {
-    /// Deliver each record this long after it is written, as 90s or 2h; it goes to TOPIC.scheduled
+    /// Deliver each record this long after it is written, such as 90s or 2h; it goes to TOPIC.scheduled
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration, group = "due")]
     delay: Option<i64>,
 
-    /// Deliver each record at this time, as 2027-03-31T18:00:00+02:00
+    /// Deliver each record at this time, such as 2027-03-31T18:00:00+02:00
     #[arg(long, value_name = "TIME", value_parser = due_time, group = "due")]
     deliver_at: Option<i64>,
 
-    /// Name the record, so that a later one with its key and this id replaces it
+    /// An id for the record; a later record with the same key and id replaces it
     #[arg(long, value_name = "TEXT", requires = "due")]
     schedule_id: Option<String>,
 }
@@ -103,7 +103,8 @@ impl ScheduleArgs {
             route(usual.name(), topic)
         } else {
             Err(Failure::new(format!(
-                "{topic} has no inbox that you may see; --create makes one, and so does klamm schedule create {topic}"
+                "{topic} has no inbox, or you are not allowed to see it; create one with --create or \
+                 klamm schedule create {topic}"
             )))
         }
     }
@@ -116,7 +117,7 @@ impl ScheduleArgs {
                 .is_ok_and(|count| count == 0)
         {
             note(&format!(
-                "no scheduler serves {} yet; klamm dev starts one, and so does klamm schedule run",
+                "no scheduler serves {} yet; start one with klamm schedule run or klamm dev",
                 route.topic
             ));
         }

@@ -19,8 +19,8 @@ const WARNING_PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Schema registry")]
 pub(super) struct SchemaArgs {
-    /// Encode values, given as JSON: with an .avsc, .json or .proto file, which is registered, or with latest
-    /// or a version number
+    /// Encode JSON values with this schema: an .avsc, .json or .proto file, which is then registered, or latest, or
+    /// a version number
     #[arg(long, value_name = "FILE|VERSION")]
     schema: Option<String>,
 
@@ -84,7 +84,8 @@ impl SchemaArgs {
             let subject = format!("{topic}-{part}");
             match tokio::time::timeout(WARNING_PATIENCE, client.versions(&subject)).await {
                 Ok(Ok(_)) => note(&format!(
-                    "{subject} has a schema, but each {part} is written as it is; {option} latest encodes JSON with it"
+                    "{subject} has a schema, but each {part} is written unencoded; use {option} latest to \
+                     encode JSON with the schema"
                 )),
                 Ok(Err(_)) => {}
                 Err(_) => return,

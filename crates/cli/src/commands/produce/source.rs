@@ -59,7 +59,7 @@ pub(crate) fn start(
     thread::Builder::new()
         .name("input".to_owned())
         .spawn(read)
-        .context(|| "cannot begin to read".to_owned())?;
+        .context(|| "cannot start reading the input".to_owned())?;
     Ok(receiver)
 }
 
@@ -123,7 +123,7 @@ impl Source {
             // An input with the line ends of old Mac programs would otherwise become one record.
             if pieces.has_returns_only(&piece) {
                 return Err(Failure::new(format!(
-                    "{name}: its lines end in \\r alone; -D '\\r' reads them"
+                    "{name}: its lines end in \\r alone; read them with -D '\\r'"
                 )));
             }
 
@@ -263,7 +263,10 @@ mod tests {
         let (records, failure) = read(&[("a", "{\"value\":\"1\"}\nx\n{}\n")], format);
         assert_eq!(values(&records), [b"1"]);
         let failure = failure.unwrap();
-        assert!(failure.contains("a, line 2: it is no JSON"), "{failure}");
+        assert!(
+            failure.contains("a, line 2: it is not valid JSON"),
+            "{failure}"
+        );
     }
 
     #[test]

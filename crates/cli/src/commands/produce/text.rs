@@ -23,10 +23,11 @@ pub(crate) enum TextError {
     #[error("there is no '{0}' after the headers; an empty list of headers needs it too")]
     NoHeadersSeparator(String),
     #[error(
-        "there is no '{0}' after the key; give another --key-separator, or none for records without keys"
+        "there is no '{0}' after the key; specify another --key-separator, or omit it for records without \
+         keys"
     )]
     NoKeySeparator(String),
-    #[error("'{0}' is no header; headers look like name=value,name=value")]
+    #[error("'{0}' is not a valid header; headers look like name=value,name=value")]
     NotAHeader(String),
 }
 

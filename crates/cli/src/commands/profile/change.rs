@@ -17,9 +17,9 @@ use crate::terminal::question::{Caution, ask_secret};
 
 const CREATE_EXAMPLES: &str = "\
 Examples:
-  # from the file of a Java or librdkafka client, with its registry and logins
+  # import a Java or librdkafka client file, with its registry and credentials
   klamm profile create staging --from client.properties
-  # asks for the password, which also serves the registry and the worker
+  # prompts for the password, which is also used for the registry and Connect
   klamm profile create prod -b kafka-1:9093 --user ann --read-only \\
     --registry https://registry:8081 --connect https://connect:8083";
 
@@ -27,7 +27,7 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = CREATE_EXAMPLES)]
 pub(crate) struct Create {
-    /// Letters, digits, - and _
+    /// The profile name: letters, digits, - and _
     name: String,
 
     #[command(flatten)]
@@ -83,27 +83,27 @@ pub(crate) struct Delete {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 struct Settings {
-    /// A client's properties file, whose addresses and logins are copied; the other options override it
+    /// A client's properties file, whose addresses and credentials are copied; the other options override it
     #[arg(long, value_name = "FILE", alias = "command-config")]
     from: Option<PathBuf>,
 
-    /// The brokers; several are separated by commas
+    /// Bootstrap servers, separated by commas
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
 
-    /// Log in as this user: by SCRAM-SHA-512, and with TLS beyond this machine, unless the settings say otherwise
+    /// Authenticate as this user; defaults to SCRAM-SHA-512, with TLS unless the brokers are on this machine
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
 
-    /// A file with the password as its only line; - for standard input [default: ask at the terminal]
+    /// A file with the password as its only line; - for standard input [default: prompt on the terminal]
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
 
-    /// The schema registry, with user:password@ if it has a login of its own
+    /// The schema registry, with user:password@ if it has its own credentials
     #[arg(long, value_name = "URL")]
     registry: Option<String>,
 
-    /// A Connect worker, likewise
+    /// A Connect worker, with user:password@ if it has its own credentials
     #[arg(long, value_name = "URL")]
     connect: Option<String>,
 
@@ -115,7 +115,7 @@ struct Settings {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     read_only: Option<bool>,
 
-    /// A setting under Kafka's name, such as sasl.mechanism=PLAIN or ssl.truststore.location=ca.pem
+    /// A Kafka client setting, such as sasl.mechanism=PLAIN or ssl.truststore.location=ca.pem
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     property: Vec<(String, String)>,
 }
@@ -125,7 +125,7 @@ impl Create {
         let name = &self.name;
         if Profile::path(name)?.exists() {
             return Err(Failure::new(format!(
-                "profile {name} exists already; klamm profile alter changes it"
+                "profile {name} already exists; change it with klamm profile alter"
             )));
         }
 
@@ -161,8 +161,8 @@ impl Alter {
         for service in changed.services_left_behind(&stored) {
             let flag = service.profile_flag();
             note(&format!(
-                "warning: the brokers are others now, and {flag} is still that of the old ones; \
-                 change it, or remove it with klamm profile alter {} {flag}=",
+                "warning: the brokers have changed, but {flag} still refers to the old cluster; change \
+                 it, or remove it with klamm profile alter {} {flag}=",
                 self.name
             ));
         }
@@ -177,7 +177,7 @@ impl Delete {
         let name = &self.name;
         let path = Profile::existing_path(name)?;
         self.caution
-            .confirm(|| format!("Profile {name} is deleted with its stored login."))?;
+            .confirm(|| format!("Profile {name} and its stored credentials will be deleted."))?;
         if Profile::default_name()?.as_ref() == Some(name) {
             Profile::set_default(None)?;
             note("it was the default profile, so commands now use none");
@@ -193,7 +193,7 @@ impl Settings {
             let left_out = draft.import(path)?;
             if !left_out.is_empty() {
                 note(&format!(
-                    "left out, since a profile has only addresses, logins and timeouts: {}",
+                    "ignored, because a profile stores only addresses, credentials and timeouts: {}",
                     left_out.join(", ")
                 ));
             }

@@ -18,7 +18,7 @@ Examples:
 Profiles are files in ~/.config/klamm/profiles that only you can read.
 XDG_CONFIG_HOME replaces ~/.config, and KLAMM_CONFIG_DIR ~/.config/klamm.";
 
-/// Store the addresses and the login of a cluster under a name
+/// Store a cluster's addresses and credentials under a name
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum ProfileCommand {

@@ -18,7 +18,7 @@ pub(crate) struct List {
     json: bool,
 }
 
-/// Show a profile's addresses and login, without its secrets
+/// Show a profile's addresses and authentication settings, without its secrets
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm profile describe staging")]
 pub(crate) struct Describe {

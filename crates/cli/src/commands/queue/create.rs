@@ -16,20 +16,21 @@ Examples:
   klamm queue create mails --partitions 4 --inbox
   klamm queue create mails --config share.delivery.count.limit=3
 
-It can be repeated. It then creates what is missing, and sets what --config names.";
+The command is safe to repeat: it creates whatever is missing, and applies the
+--config settings.";
 
-/// Create a queue's topic, its workers' group with safe settings, and its dead-letter topic
+/// Create a queue's topic, its share group with safe settings, and its dead-letter topic
 #[derive(Args, Debug)]
 #[command(after_help = CREATE_EXAMPLES)]
 pub(crate) struct Create {
     /// The name of the topic, and of the workers' share group
     name: String,
 
-    /// The partitions of the topic and the inbox [default: the brokers']
+    /// The partition count of the topic and the inbox [default: the brokers' default]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
 
-    /// The replicas of the new topics [default: the brokers']
+    /// The replication factor of the new topics [default: the brokers' default]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
@@ -49,7 +50,7 @@ pub(crate) struct Create {
     connection: Connection,
 }
 
-/// Give a queue and its inbox more partitions
+/// Add partitions to a queue and its inbox
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm queue grow mails --partitions 12")]
 pub(crate) struct Grow {
@@ -87,7 +88,7 @@ impl Create {
         if self.inbox {
             let inbox = new.queue.inbox();
             output.line(format!(
-                "Delayed jobs go to {}. This delivers them:",
+                "Delayed jobs go to {}. To deliver them, run:",
                 inbox.name()
             ))?;
             output.line(format!("  {}", command_for("run", name, &inbox)))?;

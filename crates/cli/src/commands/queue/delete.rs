@@ -14,16 +14,16 @@ Examples:
   klamm queue delete mails
   klamm queue delete mails --execute
 
-It is refused while a worker or `klamm schedule run` serves the queue.";
+A queue cannot be deleted while a worker or `klamm schedule run` is serving it.";
 
-/// Delete a queue with its jobs, its dead letters, its inbox and its groups
+/// Delete a queue with its jobs, its dead-letter records, its inbox and its groups
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Delete {
     /// The queue
     name: String,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 

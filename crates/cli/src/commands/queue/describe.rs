@@ -23,7 +23,7 @@ Examples:
 OLDEST is the age of the oldest job that is ready. The exit status is 1 if a
 queue has a problem.";
 
-/// Show the jobs that are ready, running, waiting, delayed and dead
+/// Show the jobs that are ready, running, waiting, delayed and dead-lettered
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Describe {
@@ -69,7 +69,7 @@ impl Describe {
             Some(queue) if self.json => output.json(&as_json(queue))?,
             None if self.json => output.json(&all().map(as_json).collect())?,
             None if named.is_empty() => {
-                note("there is no queue; klamm queue create NAME makes one")
+                note("there is no queue; create one with klamm queue create NAME")
             }
             _ => {
                 output.line(table(all()).render())?;

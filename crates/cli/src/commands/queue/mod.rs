@@ -19,7 +19,7 @@ Examples:
   klamm consume mails --share mails
   klamm queue describe mails";
 
-/// Create work queues, see their jobs, and run failed ones again
+/// Create work queues, inspect their jobs, and retry failed ones
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum QueueCommand {

@@ -21,14 +21,14 @@ Examples:
 It does not join the workers' group, so it locks no job and changes no delivery
 count.";
 
-/// Show the oldest unfinished jobs without taking them
+/// Show the oldest unfinished jobs without consuming them
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Peek {
     /// The queue
     name: String,
 
-    /// Show at most so many
+    /// The maximum number of jobs to show
     #[arg(short = 'n', long, value_name = "N", default_value = "10")]
     max_count: usize,
 

@@ -18,32 +18,32 @@ const PRODUCER_DEFAULTS: [(&str, &str); 3] = [
 
 const EXAMPLES: &str = "\
 Examples:
-  # the database is back, so no job needs to wait any longer
+  # the database is back, so retry the waiting jobs now
   klamm queue retry mails
-  # the workers are fixed
+  # the workers are fixed, so redrive the dead-letter records
   klamm queue retry mails --dead --dry-run
   klamm queue retry mails --dead
 
-A job that waited keeps its count of deliveries. A dead letter becomes a new job
-with its key, value and headers, and is then deleted. One that the console has
-sent back already is only deleted.";
+A waiting job keeps its delivery count. A dead-letter record is redriven as a
+new job with the same key, value and headers, and is then deleted. One that was
+already redriven from the console is only deleted.";
 
-/// Deliver the jobs that wait for a retry now, or send the dead letters back
+/// Retry waiting jobs immediately, or redrive dead-letter records
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Retry {
     /// The queue
     name: String,
 
-    /// Send the dead letters back instead
+    /// Redrive the dead-letter records instead
     #[arg(long)]
     dead: bool,
 
-    /// Delete the dead letters that lack their job, instead of stopping
+    /// Delete dead-letter records that do not contain their job, instead of stopping
     #[arg(long, requires = "dead")]
     discard_incomplete: bool,
 
-    /// Only check and count the dead letters
+    /// Only check and count the dead-letter records
     #[arg(long, requires = "dead")]
     dry_run: bool,
 
@@ -58,7 +58,10 @@ impl Retry {
             self.return_dead_letters(&queue).await?
         } else {
             let count = queues::end_waits(&self.connection.admin()?, &queue).await?;
-            format!("ended the wait of {}", counted(count as u64, "job"))
+            format!(
+                "released {} for immediate retry",
+                counted(count as u64, "job")
+            )
         };
 
         let mut output = Output::stdout();
@@ -76,7 +79,8 @@ impl Retry {
         let returned = redrive.run(&producer, queue).await?;
         if returned.is_unchecked {
             note(&format!(
-                "warning: without READ on {}, letters that were sent back before cannot be recognised, and run again",
+                "warning: without READ on {}, dead-letter records that were already redriven cannot be \
+                 recognised, and will run again",
                 queue.name()
             ));
         }

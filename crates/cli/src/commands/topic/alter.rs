@@ -22,8 +22,9 @@ Examples:
   klamm topic alter orders --partitions 24
   klamm topic alter orders --config retention.ms=7d --delete-config flush.ms
 
-Keys are mapped to partitions by their number: with more partitions, records of
-a key no longer follow the earlier ones.";
+Keys are mapped to partitions based on the partition count. After partitions
+are added, new records may go to a different partition from earlier records
+with the same key.";
 
 /// Add partitions to a topic, or change its settings
 #[derive(Args, Debug)]
@@ -37,7 +38,7 @@ pub(crate) struct Alter {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
 
-    /// A setting to change; may be repeated. Times and sizes may have a unit, as 7d or 1GiB
+    /// A setting to change; may be repeated. Times and sizes may have a unit, such as 7d or 1GiB
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
 
@@ -116,7 +117,8 @@ impl Alter {
             return Ok(());
         };
         self.caution.confirm(|| {
-            format!("Topic {} gets {total} partitions. Keys then go to other partitions, and the number cannot be lowered.", self.topic)
+            format!("Topic {} will have {total} partitions. Keys will then map to other partitions, and the \
+             partition count cannot be lowered.", self.topic)
         })
     }
 
@@ -127,14 +129,14 @@ impl Alter {
             .partitions
             .map(|total| counted(total.unsigned_abs(), "partition"));
         let steps = listed(changes.iter().map(describe_change).chain(partitions));
-        let mut outlook = format!("Topic {} gets:{steps}", self.topic);
+        let mut outlook = format!("Topic {} will be changed as follows:{steps}", self.topic);
 
         if !changes.is_empty() {
             let topic = ConfigResource::topic(&self.topic);
             let deleting = retention::deleting(admin, &topic, &changes).await?;
             if !deleting.is_empty() {
                 outlook += &format!(
-                    "\nThese delete records that are kept now:{}",
+                    "\nThese changes will delete records that are currently retained:{}",
                     listed(deleting)
                 );
             }

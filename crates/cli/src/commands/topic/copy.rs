@@ -36,11 +36,11 @@ Examples:
   klamm topic copy orders --profile production --to-profile staging \\
       --from 2d --until 1d --filter 'country = \"DE\"'
 
-Records keep their keys, values, headers, timestamps and their order, and get
-new offsets. Aborted ones are left out. A key that is in several partitions is
-merged by timestamp when keys are placed again. If the copy would lose, reorder
-or bring back records, it stops before it writes. klamm mirror keeps a copy up
-to date.";
+Records keep their keys, values, headers, timestamps and order, and get new
+offsets. Aborted records are skipped. When repartitioning, a key that is in
+several partitions is merged by timestamp. If the copy would lose, reorder or
+resurrect records, the command stops before writing. To keep a copy up to date,
+use klamm mirror.";
 
 /// Copy a topic's committed records, with its settings and schemas
 #[derive(Args, Debug)]
@@ -58,24 +58,24 @@ pub(crate) struct CopyTopic {
     #[arg(long, value_name = "NAME")]
     to_profile: Option<String>,
 
-    /// Begin at: an offset, -N for the last N of each partition, or a time as 2h or a datetime
+    /// Where to start: an offset, -N for the last N records of each partition, or a time such as 2h or a datetime
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true, value_parser = Position::parse)]
     from: Option<Position>,
 
-    /// Stop before this offset or time [default: the end, as it is now]
+    /// Stop before this offset or time [default: the current end]
     #[arg(long, value_name = "WHERE", value_parser = Position::parse_boundary)]
     until: Option<Boundary>,
 
-    /// Only these partitions of the source, as 0,2-4
+    /// Only these partitions of the source, such as 0,2-4
     #[arg(short, long, value_name = "LIST", value_parser = partition_list)]
     partitions: Option<Partitions>,
 
-    /// Only records whose decoded fields pass this, as for klamm consume
+    /// Only records whose decoded fields match this condition, as for klamm consume
     #[arg(long, value_name = "CONDITION", value_parser = parse_filter)]
     filter: Option<Filter>,
 
-    /// Place all keys anew [default: a record keeps its partition if both topics have as many;
-    /// otherwise keys are placed as the source's producers do it]
+    /// Repartition all keys with this partitioner [default: records keep their partition if both topics have the
+    /// same partition count; otherwise the source's partitioner is used]
     #[arg(long, value_name = "NAME", value_parser = partitioner_parser())]
     partitioner: Option<Partitioner>,
 
@@ -110,19 +110,20 @@ type Partitions = Vec<i32>;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "The target")]
 struct TargetArgs {
-    /// The number of a new target's partitions [default: the source's]
+    /// The partition count of a new target topic [default: the source's]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     to_partitions: Option<i32>,
 
-    /// A new target's replicas [default: the source's; in another cluster, its default]
+    /// The replication factor of a new target topic [default: the source's; in another cluster, that cluster's
+    /// default]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
-    /// A setting of a new target, in the place of the source's; may be repeated
+    /// A setting for a new target topic, overriding the source's; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
 
-    /// Write to a target that has records already
+    /// Write to the target even if it already contains records
     #[arg(long)]
     append: bool,
 }
@@ -130,15 +131,15 @@ struct TargetArgs {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Accepted risks")]
 struct RiskArgs {
-    /// Copy although the target would delete records that the source keeps, or replace their timestamps
+    /// Copy even if the target would delete records that the source keeps, or replace their timestamps
     #[arg(long)]
     allow_data_loss: bool,
 
-    /// Copy although timestamps cannot order the records of a key that is in several partitions
+    /// Copy even if timestamps cannot order the records of a key that is in several partitions
     #[arg(long)]
     allow_reordering: bool,
 
-    /// Copy although the filter leaves keys of a compacted topic with an outdated value
+    /// Copy even if the filter leaves keys of a compacted topic with an outdated value
     #[arg(long, requires = "filter")]
     allow_stale_values: bool,
 }
@@ -222,7 +223,7 @@ impl CopyTopic {
         let ranges = assignment::ranges(&source.admin, config, &partitions, from, until).await?;
         if ranges.iter().all(|(_, range)| range.is_empty()) {
             note(&format!(
-                "{0} has no record in this range; klamm topic offsets {0} shows what is not deleted yet",
+                "{0} has no record in this range; klamm topic offsets {0} shows the available offsets",
                 source.topic
             ));
         }

@@ -36,17 +36,16 @@ pub(crate) struct Create {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
-    /// The brokers of every partition: partitions separated by commas, their brokers by colons, the leader
-    /// first
+    /// The replica assignment: partitions separated by commas, and their brokers by colons, with the leader first
     #[arg(long, value_name = "ID:ID,…", conflicts_with_all = ["partitions", "replication_factor"], value_parser = Assignment::parse)]
     replica_assignment: Option<Assignment>,
 
-    /// A setting of the topic; may be repeated. Times and sizes may have a unit, as 7d or 1GiB.
-    /// `klamm settings --topic` lists them
+    /// A setting of the topic; may be repeated. Times and sizes may have a unit, such as 7d or 1GiB. `klamm
+    /// settings --topic` lists them
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
 
-    /// Leave topics that exist as they are, without an error
+    /// Skip topics that already exist, without an error
     #[arg(long)]
     if_not_exists: bool,
 
@@ -68,7 +67,7 @@ impl Assignment {
         let partition = |list: &str| list.split(':').map(broker).collect::<Option<Vec<_>>>();
         let partitions = text.split(',').map(partition).collect::<Option<Vec<_>>>();
         partitions.map(Self).ok_or_else(|| {
-            "expected broker ids, as 1:2,2:3 for two partitions of two replicas".to_owned()
+            "expected broker ids, such as 1:2,2:3 for two partitions of two replicas".to_owned()
         })
     }
 }

@@ -55,7 +55,7 @@ impl Delete {
 
         self.consent.confirm(|| {
             format!(
-                "These topics are deleted with all their records:{}",
+                "These topics will be deleted with all their records:{}",
                 listed(&topics)
             )
         })?;

@@ -23,31 +23,31 @@ const EXAMPLES: &str = "\
 A deleted record is gone for every consumer.
 
 Examples:
-  # everything that is there now
+  # all current records
   klamm topic delete-records orders --before end --execute
-  # what is older than 30 days
+  # records older than 30 days
   klamm topic delete-records orders --before 30d
   klamm topic delete-records orders:0,3 --before 1200 --execute
-  # the file of Kafka's kafka-delete-records
+  # a file in the format of kafka-delete-records
   klamm topic delete-records --plan offsets.json --execute";
 
 /// Delete the oldest records of partitions
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DeleteRecords {
-    /// Topics, ^PATTERN, or some partitions of a topic as orders:0,2-4
+    /// Topics, ^PATTERN, or some partitions of a topic, such as orders:0,2-4
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present = "plan", requires = "before")]
     topics: Vec<TopicPartitions>,
 
-    /// The first record to keep: an offset, end, a datetime, an age as 30d, or @ and ms since 1970
+    /// The first record to keep: an offset, end, a datetime, an age such as 30d, or @ followed by ms since 1970
     #[arg(long, value_name = "WHERE", value_parser = Before::parse)]
     before: Option<Before>,
 
-    /// Partitions and offsets as JSON, in the form of Kafka's kafka-delete-records
+    /// Partitions and offsets as JSON, in the format of kafka-delete-records
     #[arg(short, long, value_name = "FILE", alias = "offset-json-file", conflicts_with_all = ["topics", "before"])]
     plan: Option<PathBuf>,
 
-    /// Carry the plan out
+    /// Execute the plan
     #[arg(short = 'x', long)]
     execute: bool,
 
@@ -78,7 +78,7 @@ impl Before {
         match text.parse() {
             Ok(offset) if offset >= 0 => Ok(Self::Offset(offset)),
             _ if matches!(text, "end" | "latest") => Ok(Self::End),
-            _ => Err("expected an offset, end, or a time as 30d or 2026-03-31".to_owned()),
+            _ => Err("expected an offset, end, or a time such as 30d or 2026-03-31".to_owned()),
         }
     }
 }
@@ -116,7 +116,7 @@ impl DeleteRecords {
                     )
                 };
                 format!(
-                    "These records are deleted:{}",
+                    "These records will be deleted:{}",
                     listed(plan.iter().map(range))
                 )
             })?;
@@ -252,7 +252,7 @@ fn plan(
         let keeps_from = offset.unwrap_or(end);
         if keeps_from > end {
             return Err(Failure::new(format!(
-                "{partition} ends at {end}, before {keeps_from}"
+                "{partition} ends at {end}, before offset {keeps_from}"
             )));
         }
         if keeps_from > first {
@@ -272,7 +272,7 @@ pub(crate) fn parse_plan(text: &str) -> Result<BTreeMap<TopicPartition, Option<i
     plan_file::partitions(text, |_, entry| match entry["offset"].as_i64() {
         Some(-1) => Ok(None),
         Some(offset @ 0..) => Ok(Some(offset)),
-        _ => Err("no \"offset\" that is a whole number without quotes; -1 is the end".to_owned()),
+        _ => Err("\"offset\" must be an integer without quotes; -1 means the end".to_owned()),
     })
 }
 

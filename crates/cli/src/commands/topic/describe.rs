@@ -31,7 +31,7 @@ Examples:
   klamm topic describe --under-replicated
   klamm topic describe orders --json";
 
-/// Show the partitions of topics, their leaders and replicas, the topics' own settings, and sizes of tiers
+/// Show topics' partitions, leaders, replicas, overridden settings and tiered storage sizes
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Describe {
@@ -39,7 +39,7 @@ pub(crate) struct Describe {
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
 
-    /// Only partitions that have replicas out of sync
+    /// Only under-replicated partitions
     #[arg(long)]
     under_replicated: bool,
 
@@ -63,7 +63,7 @@ type Described = (Arc<Topic>, Vec<ConfigEntry>);
 async fn moves(admin: &Admin) -> BTreeMap<TopicPartition, Reassignment> {
     let listed = timeout(MOVES_TIMEOUT, admin.list_partition_reassignments(None)).await;
     listed.ok().and_then(Result::ok).unwrap_or_else(|| {
-        note("cannot list the reassignments, so partitions that are being moved count as under-replicated");
+        note("cannot list the reassignments, so partitions that are being moved are shown as under-replicated");
         BTreeMap::new()
     })
 }

@@ -19,7 +19,8 @@ pub(crate) struct List {
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
 
-    /// List internal topics too, such as __consumer_offsets, and at a terminal those of the registry and Connect
+    /// List internal topics too, such as __consumer_offsets, and on a terminal also the registry's and Connect's
+    /// topics
     #[arg(short, long)]
     internal: bool,
 

@@ -24,20 +24,20 @@ Examples:
   klamm topic offsets orders --at 2h
   klamm topic offsets --at 2026-03-31T18:00:00Z";
 
-/// Show the start and end offsets of partitions, or the offset of a time
+/// Show the start and end offsets of partitions, or the offset at a given time
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Offsets {
-    /// Topics, ^PATTERN, or some partitions of a topic as orders:0,2-4 [default: all but the internal ones]
+    /// Topics, ^PATTERN, or some partitions of a topic, such as orders:0,2-4 [default: all but the internal ones]
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse)]
     topics: Vec<TopicPartitions>,
 
-    /// The first record at or after a time: a datetime, milliseconds since 1970 or an age as 2h;
-    /// max-timestamp for the latest time there is
+    /// The first record at or after this time: a datetime, milliseconds since 1970 or an age such as 2h;
+    /// max-timestamp finds the record with the highest timestamp
     #[arg(long, value_name = "TIME", value_parser = spec)]
     at: Option<OffsetSpec>,
 
-    /// Leave out what transactions have not committed yet
+    /// Exclude records of transactions that are not committed yet
     #[arg(long)]
     read_committed: bool,
 

@@ -49,7 +49,7 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
     while !open.is_empty() {
         let event = tokio::time::timeout(PATIENCE, consumer.next()).await;
         match event
-            .context(|| format!("partitions {open:?} of {METADATA_TOPIC} do not answer"))?
+            .context(|| format!("partitions {open:?} of {METADATA_TOPIC} are not responding"))?
             .context(what)?
         {
             Event::Records(records) => {

@@ -19,7 +19,7 @@ Examples:
 
 Rules are set with klamm apply; see klamm manual topic-rules.";
 
-/// List the rules for topics, and the topics that break them
+/// List the topic rules, and the topics that violate them
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Rules {
@@ -39,7 +39,7 @@ impl Rules {
         }
         for topic in &survey.unread {
             note(&format!(
-                "topic {topic} is not checked, because its settings are not shown"
+                "topic {topic} was not checked, because its settings could not be read"
             ));
         }
 
@@ -47,7 +47,7 @@ impl Rules {
         if self.json {
             output.json(&as_json(&survey))?;
         } else if survey.rules.is_empty() {
-            output.line("The cluster has no rules for topics; see klamm manual topic-rules.")?;
+            output.line("The cluster has no topic rules; see klamm manual topic-rules.")?;
         } else {
             print(&mut output, &survey)?;
         }

@@ -21,7 +21,7 @@ Examples:
   # if several topics of that name are in the trash
   klamm topic undelete orders --id sDP8_5iPR9eI6_9DE4fyOQ";
 
-/// Bring a deleted topic back, with its records, settings and groups' offsets
+/// Restore a deleted topic from the trash, with its records, settings and group offsets
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Undelete {
@@ -32,7 +32,7 @@ pub(crate) struct Undelete {
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     id: Option<String>,
 
-    /// Bring back what is left, even if records or groups' offsets are missing
+    /// Restore what remains, even if records or group offsets are missing
     #[arg(long)]
     allow_loss: bool,
 
@@ -50,7 +50,7 @@ impl Undelete {
         let refused = plan.restore_offsets(&admin).await?;
         let losses = refused
             .iter()
-            .map(|(group, code)| format!("group {group} does not get its offsets back: {code}"));
+            .map(|(group, code)| format!("cannot restore the offsets of group {group}: {code}"));
         self.accept(&Vec::from_iter(losses))?;
 
         plan.finish(&admin).await?;
@@ -79,8 +79,8 @@ impl Undelete {
         match &topics[..] {
             [only] => Ok(only.clone()),
             [] => Err(Failure::new(format!(
-                "no such topic {name} is in the trash; `klamm trash list` shows those that are, and \
-                 `klamm restore` brings one back from a backup"
+                "no such topic {name} is in the trash; `klamm trash list` shows its contents, and `klamm \
+                 restore` restores a topic from a backup"
             ))),
             several => {
                 let described = several.iter().map(|topic| {
@@ -91,7 +91,7 @@ impl Undelete {
                     )
                 });
                 Err(Failure::new(format!(
-                    "several topics {name} are in the trash; choose one:{}",
+                    "several topics named {name} are in the trash; choose one:{}",
                     listed(described)
                 )))
             }
@@ -102,8 +102,8 @@ impl Undelete {
     fn accept(&self, losses: &[String]) -> Result<(), Failure> {
         if !losses.is_empty() && !self.allow_loss {
             return Err(Failure::new(format!(
-                "{} cannot come back whole. It stays in the trash for at least five minutes: start the brokers \
-                 that are down and try again, or add --allow-loss.{}",
+                "{} cannot be restored completely. It stays in the trash for at least five minutes: start \
+                 the brokers that are down and try again, or add --allow-loss.{}",
                 self.topic,
                 listed(losses)
             )));
