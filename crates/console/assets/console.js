@@ -67,7 +67,7 @@ function connect() {
   source.addEventListener("renew", connect);
   source.addEventListener("problem", (event) => warn(parse(event.data).textContent));
   source.addEventListener("error", () => {
-    if (source.readyState === EventSource.CLOSED) warn("Reload it to go on.");
+    if (source.readyState === EventSource.CLOSED) warn("Reload it to continue.");
     else if (stale.hidden) warn("Reconnecting to the console…");
   });
 }

@@ -9,7 +9,7 @@ async function load(address, options) {
 }
 
 function failure(page) {
-  return page?.querySelector("[role=alert]")?.textContent ?? "The console does not answer, or the session has ended.";
+  return page?.querySelector("[role=alert]")?.textContent ?? "The console is not responding, or the session has ended.";
 }
 
 // Each step is the next page of the search. Its rows are added, and the rest is replaced.

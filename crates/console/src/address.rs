@@ -110,7 +110,7 @@ impl Fields {
         let text = self.get(name).trim();
         let wrong = |_| {
             Problem::invalid(format!(
-                "The field “{name}” needs a whole number, not “{text}”."
+                "The field “{name}” must be an integer, not “{text}”."
             ))
         };
         (!text.is_empty())

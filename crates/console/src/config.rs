@@ -204,8 +204,7 @@ impl OpenId {
             (None, None) => return Ok(None),
             (Some(issuer), Some(client_id)) => Self::new(&issuer, &client_id),
             _ => {
-                let reason =
-                    "it needs both klamm.console.oidc.issuer.url and klamm.console.oidc.client.id";
+                let reason = "both klamm.console.oidc.issuer.url and klamm.console.oidc.client.id are required";
                 return Err(ServerError::OpenId(reason.to_owned()));
             }
         };

@@ -22,7 +22,7 @@ pub(crate) const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 pub(crate) const RESOURCE_PREFIX: &str = "/connectors/";
 /// The header that all answers of a worker have if it checks rights.
 const RIGHTS_HEADER: &str = "klamm-authorization";
-const NEEDS_LOGIN: &str = " It needs single sign-on, or a console with --pass-password.";
+const NEEDS_LOGIN: &str = " Use single sign-on, or start the console with --pass-password.";
 
 /// For each topic of dead letters, the topics that they come from; `None` stands for any topic.
 pub(crate) type Feeds = BTreeMap<String, BTreeSet<Option<String>>>;
@@ -111,7 +111,8 @@ impl Connect {
         let is_refused = response.status() == StatusCode::UNAUTHORIZED;
         (is_refused && response.headers().contains_key(RIGHTS_HEADER)).then(|| {
             Problem::forbidden(format!(
-                "Connect checks each visitor's rights, and does not get your login.{NEEDS_LOGIN}"
+                "Connect checks each user's permissions, but the console does not forward your \
+                 credentials.{NEEDS_LOGIN}"
             ))
         })
     }
@@ -167,7 +168,7 @@ impl Connect {
                     .collect(),
                 true,
             )),
-            _ => Err(self.failure("does not list its connectors")),
+            _ => Err(self.failure("did not return its list of connectors")),
         }
     }
 
@@ -176,7 +177,7 @@ impl Connect {
             .request(Method::GET, &[], None)?
             .send()
             .await
-            .map_err(|_| self.failure("does not answer"))?;
+            .map_err(|_| self.failure("is not responding"))?;
         Ok(response.headers().contains_key(RIGHTS_HEADER))
     }
 
@@ -191,7 +192,7 @@ impl Connect {
             .any(|segment| matches!(*segment, "" | "." | ".."))
         {
             return Err(Problem::invalid(
-                "Connect's REST API has no address for this name.",
+                "Connect's REST API cannot represent this name in a URL.",
             ));
         }
 
@@ -209,7 +210,7 @@ impl Connect {
 
     /// Sends a request, and returns the JSON of a successful answer. An empty body counts as null.
     async fn answer(&self, request: reqwest::RequestBuilder) -> Result<Value> {
-        let silent = |_| self.failure("does not answer");
+        let silent = |_| self.failure("is not responding");
         // The visitor's login is sent only after the worker has asked for one.
         let again = self
             .caller
@@ -224,7 +225,7 @@ impl Connect {
 
         if response.status() == StatusCode::UNAUTHORIZED {
             let whose = if self.caller.is_some() {
-                "your login"
+                "your credentials"
             } else {
                 "the console's credentials"
             };
@@ -232,7 +233,7 @@ impl Connect {
                 self.caller.is_none() && response.headers().contains_key(RIGHTS_HEADER);
             let advice = if lacks_login { NEEDS_LOGIN } else { "" };
             return Err(Problem::forbidden(format!(
-                "Connect does not accept {whose}.{advice}"
+                "Connect rejected {whose}.{advice}"
             )));
         }
 
@@ -240,11 +241,11 @@ impl Connect {
         while let Some(chunk) = response
             .chunk()
             .await
-            .map_err(|_| self.failure("broke its answer off"))?
+            .map_err(|_| self.failure("sent an incomplete response"))?
         {
             body.extend_from_slice(&chunk);
             if body.len() > CONNECT_ANSWER_BYTES_MAX {
-                return Err(self.failure("sends too large an answer"));
+                return Err(self.failure("sent a response that is too large"));
             }
         }
 
@@ -253,9 +254,9 @@ impl Connect {
             Ok(json) if status.is_success() => Ok(json),
             Ok(json) => Err(Problem::new(
                 status,
-                format!("Connect answered {status}: {}", text(&json["message"])),
+                format!("Connect returned {status}: {}", text(&json["message"])),
             )),
-            Err(_) => Err(self.failure(&format!("answered {status} without JSON"))),
+            Err(_) => Err(self.failure(&format!("returned {status} without a JSON body"))),
         }
     }
 

@@ -20,11 +20,11 @@ pub enum ServerError {
     ConnectTrust(klamm_net::SettingError),
     /// A login was asked for, but the cluster would not check it.
     #[error(
-        "the console's login needs the security.protocol SASL_SSL or SASL_PLAINTEXT, with PLAIN or SCRAM"
+        "console login requires security.protocol SASL_SSL or SASL_PLAINTEXT, with PLAIN or SCRAM"
     )]
     Login,
     /// The settings of OpenID Connect cannot be used.
-    #[error("the console cannot offer OpenID Connect: {0}")]
+    #[error("the console cannot enable OpenID Connect: {0}")]
     OpenId(String),
     /// The public address is malformed.
     #[error(
@@ -33,7 +33,7 @@ pub enum ServerError {
     PublicUrl,
     /// A cluster's name is taken, or cannot be part of an address.
     #[error(
-        "the console cannot name a cluster {0:?}: give each its own name of letters, digits, - and _"
+        "invalid console cluster name {0:?}: names must be unique and contain only letters, digits, - and _"
     )]
     ClusterName(String),
 }

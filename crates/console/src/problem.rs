@@ -106,8 +106,8 @@ impl Problem {
         match self.status {
             StatusCode::FORBIDDEN => "Not allowed",
             StatusCode::NOT_FOUND => "Not found",
-            StatusCode::SERVICE_UNAVAILABLE => "No answer",
-            _ => "That did not work",
+            StatusCode::SERVICE_UNAVAILABLE => "No response",
+            _ => "The request failed",
         }
     }
 
@@ -147,9 +147,9 @@ impl Problem {
             }
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             | ErrorCode::GROUP_ID_NOT_FOUND
-            | ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {
-                Self::missing(format!("The cluster does not know this name ({detail})."))
-            }
+            | ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => Self::missing(format!(
+                "The cluster has no resource with this name ({detail})."
+            )),
             ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => Self::invalid(format!(
                 "The group has members. Stop its consumers first ({detail})."
             )),
@@ -163,7 +163,7 @@ impl Problem {
 pub(crate) fn only<K, T>(outcomes: Outcomes<K, T>) -> Result<T> {
     let first = outcomes.into_iter().next();
     let (_, outcome) =
-        first.ok_or_else(|| Problem::unavailable("The cluster's answer is empty."))?;
+        first.ok_or_else(|| Problem::unavailable("The cluster's response is empty."))?;
     Ok(outcome?)
 }
 
@@ -179,8 +179,8 @@ impl From<RequestError> for Problem {
             RequestError::Refused { code, .. } => Self::refused(code, error),
             RequestError::Encode { .. } | RequestError::Unsupported { .. } => Self::invalid(error),
             _ => Self::unavailable(format!(
-                "The console cannot reach the cluster: {error}. Check that the brokers run, and that the \
-                 console has their security.protocol."
+                "The console cannot reach the cluster: {error}. Check that the brokers are running, and that the \
+                 console's security.protocol matches theirs."
             )),
         }
     }
@@ -229,10 +229,13 @@ impl From<DeliveryError> for Problem {
                 if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) =>
             {
                 // The brokers give a producer id to everybody who may write to any topic.
-                Self::denied(AclResourceType::Topic, "you may write to no topic")
+                Self::denied(
+                    AclResourceType::Topic,
+                    "you are not authorized to write to any topic",
+                )
             }
             _ => Self::unavailable(format!(
-                "{error}. Look for the record before you send it again."
+                "{error}. Check whether the record was written before you send it again."
             )),
         }
     }

@@ -50,8 +50,8 @@ impl Census {
     pub fn findings(&self) -> Vec<String> {
         let records = match self.records {
             0 => return Vec::new(),
-            1 => "is not in the one record that was".to_owned(),
-            count => format!("is in none of the {count} records that were"),
+            1 => "was not found in the only record that was".to_owned(),
+            count => format!("was not found in any of the {count} records that were"),
         };
         let finding = |path| format!("The field {path} {records} read.{}", self.advice(path));
         self.unseen.iter().map(finding).collect()
@@ -155,8 +155,9 @@ mod tests {
             ("after.total > 1", "There are after.sku."),
         ] {
             let field = filter.split(' ').next().unwrap();
-            let expected =
-                format!("The field {field} is in none of the 2 records that were read. {advice}");
+            let expected = format!(
+                "The field {field} was not found in any of the 2 records that were read. {advice}"
+            );
             assert_eq!(findings(filter, &values), expected);
         }
 

@@ -156,7 +156,7 @@ impl<'t> Parser<'t> {
         self.patterns += 1;
         if self.patterns > PATTERNS_MAX {
             return Err(self.error(format!(
-                "a filter takes at most {PATTERNS_MAX} regular expressions"
+                "a filter can have at most {PATTERNS_MAX} regular expressions"
             )));
         }
 
@@ -168,7 +168,7 @@ impl<'t> Parser<'t> {
             match pattern.to_whole_regex() {
                 Some(_) => Ok(Test::Matches(pattern)),
                 None => Err(unusable(
-                    &"a filter cannot look around, refer back or be possessive",
+                    &"filters do not support lookaround, backreferences or possessive quantifiers",
                 )),
             }
         })

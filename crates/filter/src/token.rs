@@ -64,8 +64,7 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
         '"' => {
             // This is the length of a JSON string with both of its quotes.
             let length = string_length(text).ok_or_else(unclosed)?;
-            let escapes =
-                |_| "double quotes take JSON's escapes; in single quotes a backslash is itself";
+            let escapes = |_| "double-quoted strings use JSON escapes; in single quotes a backslash is literal";
             Ok((
                 Token::Text(serde_json::from_str(&text[..length]).map_err(escapes)?),
                 length,
@@ -80,8 +79,9 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
         '-' | '0'..='9' => {
             // The whole word is taken, so that `1e+5` is one number, and `2025-01-31` or `7up` gets the advice.
             let word = prefix(|c| continues_name(c) || matches!(c, '.' | '+'));
-            let advice =
-                || format!("{word} is no number; put text in quotes and a name in backticks");
+            let advice = || {
+                format!("{word} is not a number; put text in quotes and field names in backticks")
+            };
             Ok((
                 Token::Number(word, Number::parse(word).ok_or_else(advice)?),
                 word.len(),
@@ -94,7 +94,7 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
                 word.len(),
             ))
         }
-        '&' | '|' | '!' => Err("write and, or and not as words".to_owned()),
+        '&' | '|' | '!' => Err("write the operators “and”, “or” and “not” as words".to_owned()),
         '“' | '”' | '„' | '‘' | '’' => Err("write text in straight quotes".to_owned()),
         c => Err(format!("{c:?} has no meaning here")),
     }

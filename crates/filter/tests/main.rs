@@ -124,7 +124,7 @@ fn mistakes_are_named_with_their_place() {
         ("länge = DE", "9: expected a number, a text in quotes"),
         ("a > 1 b", "7: expected “and”"),
         ("a > 1,5", "6: expected “and”"),
-        ("a > 2025-01-31", "5: 2025-01-31 is no number"),
+        ("a > 2025-01-31", "5: 2025-01-31 is not a number"),
         ("a = 1 && b = 2", "7: write and"),
         ("a = \"x", "5: this quote is not closed"),
         ("a < null", "5: expected a number or a text"),
@@ -134,7 +134,7 @@ fn mistakes_are_named_with_their_place() {
         ("a matches '('", "11: the regular expression cannot be used"),
         (
             "a matches '(?!x)'",
-            "11: the regular expression cannot be used: a filter cannot look around",
+            "11: the regular expression cannot be used: filters do not support lookaround",
         ),
         (
             "a matches '(\\w{999}){999}'",

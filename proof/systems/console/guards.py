@@ -90,7 +90,7 @@ def inbox(stage: Stage, bob: Visitor) -> None:
         page = bob.get("/topics/later")
         assert "Bonn" in page
         assert "someone@" not in page
-        return "its target is unknown" not in page
+        return "Its target topic is therefore unknown" not in page
 
     until(knows_target)
     print("ok  an inbox with a name of its own has the masks of its target")
@@ -109,7 +109,7 @@ def load(stage: Stage, ann: Visitor, bob: Visitor) -> None:
     with ThreadPoolExecutor(8) as pool:
         searches = [pool.submit(bob.get, f"/topics/large?q={'a' * 30_000}b") for _ in range(8)]
         seconds = slowest_page()
-        assert all("No record matches" in search.result() for search in searches)
+        assert all("No matching records" in search.result() for search in searches)
     print(f"ok  eight long searches reach their end; another user's slowest page took {seconds:.2f} s")
 
     streams = [stage.enter_context(bob.watch("/topics")) for _ in range(PAGES)]

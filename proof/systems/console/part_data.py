@@ -183,7 +183,7 @@ def schemas(walk: Walk) -> None:
     link(page, "New version").click()
     field(page, "schema").fill(invoice_schema({"name": "note", "type": "string"}))
     button(page, "Check compatibility").click()
-    shows(page, "would refuse")
+    shows(page, "would reject")
     walk.inspect(page, "schema-check")
     field(page, "schema").fill(invoice_schema({"name": "note", "type": "string", "default": MARKUP}))
     button(page, "Check compatibility").click()
@@ -210,7 +210,7 @@ def schemas(walk: Walk) -> None:
     )
     page.get_by_role("radio", name=re.compile("^FULL_TRANSITIVE")).check()
     button(page, "Save compatibility").click()
-    expect(button(page, "Inherit again")).to_be_visible()
+    expect(button(page, "Revert to inherited")).to_be_visible()
 
 
 def connectors(walk: Walk) -> None:
@@ -255,7 +255,7 @@ def connectors(walk: Walk) -> None:
     link(page, "Dead letters").click()
     shows(page, MARKUP)
     walk.inspect(page, "dead-letters")
-    link(page, "Send back…").click()
+    link(page, "Redrive…").click()
     walk.inspect(page, "send-back")
     button(page, "Send").click()
     shows(page, "The record was written.")

@@ -14,7 +14,7 @@ PAGES = [
     ("quotas", "/quotas", MARKUP),
     ("cost", "/cost", "set broker.rack"),
     ("balance", "/balance", "Nothing to move"),
-    ("moves", "/moves", "No moves under way"),
+    ("moves", "/moves", "No reassignments in progress"),
     ("mirrors", "/mirrors", "No exact mirrors"),
     ("tiers", "/tiers", "No tiered topics"),
     ("backups", "/backups", "No backups"),

@@ -15,7 +15,7 @@ from harness.waiting import until
 PAGES = """/ /map /topics /topics?sort=size /topics/t7 /topics/t7/readers /groups /groups?sort=behind /groups/g7
     /brokers /brokers/1 /brokers/1?tab=partitions /doctor /events /clients /quotas /balance /moves /mirrors /tiers
     /backups /streams /transactions /quorum"""
-PLACEHOLDERS = ["Asking the cluster…", "Checking…"]
+PLACEHOLDERS = ["Querying the cluster…", "Checking…"]
 # These pages have a text only in their full answer. The list of topics shows a dash until it knows the retention.
 SIGNS = {"/": "Healthy", "/map": "Group · ", "/topics": ">7 d<", "/topics?sort=size": ">7 d<"}
 

@@ -31,7 +31,7 @@ PAGES = [
     ("avro", "/topics/payments", "1999"),
     ("protobuf", "/topics/shipments?q=carrier", "rail"),
     ("record", "/topics/comments/records/0/0", ODD_NAME_SHOWN),
-    ("no-match", "/topics/comments?key=" + quote(MARKUP), "No record matches"),
+    ("no-match", "/topics/comments?key=" + quote(MARKUP), "No matching records"),
     ("readers", "/topics/orders/readers", "billing"),
     ("settings", "/topics/orders/settings", "7 d"),
     ("produce", "/topics/orders/produce", "JSON to latest schema"),
@@ -235,7 +235,7 @@ class Walk:
         page.goto("/topics?show=all")
         tab_to(field(page, "user"), "analyst")
         tab_to(field(page, "password"), "mistyped\n")
-        shows(page, "refused the login")
+        shows(page, "rejected the login")
         self.inspect(page, "login")
         tab_to(field(page, "password"), SECRET + "\n")
         expect(page.locator("[data-label=Topic]")).to_have_text(["orders"])

@@ -94,7 +94,7 @@ class Edges(unittest.TestCase):
         self.addCleanup(console.end)
         status, page = until(lambda: http("GET", f"http://{listener}/cost?gb=0,02"), what="the page")
         self.assertEqual(status, 400)
-        self.assertRegex(page, 'A price is wrong.*<input name="gb" value="0,02"')
+        self.assertRegex(page, 'Invalid price.*<input name="gb" value="0,02"')
 
     def test_a_producer_warns_only_of_a_partitioner_without_a_rack(self):
         self.cluster.create("lines", (1,))

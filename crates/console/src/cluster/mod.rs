@@ -212,7 +212,9 @@ impl View {
             let pause = sample.as_ref().unwrap_or(&before).pause();
             match &sample {
                 Ok(sample) => self.history.lock().add(sample),
-                Err(problem) => tracing::debug!("the console took no sample: {}", problem.text),
+                Err(problem) => {
+                    tracing::debug!("the console could not sample the cluster: {}", problem.text)
+                }
             }
             // The old sample must not stay in memory during the pause. A failure publishes an empty one.
             drop(before);

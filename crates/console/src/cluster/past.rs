@@ -53,7 +53,9 @@ pub(super) async fn fill(view: &View, sample: &Sample) {
     // The client `bulk` has its own connections, so pages do not queue behind these requests.
     let looking = Later::look_up(&view.bulk, sample, &plan.partitions);
     let Ok(Ok(later)) = timeout(CALL_TIMEOUT, looking).await else {
-        tracing::debug!("the console's charts lack the time before their first sample");
+        tracing::debug!(
+            "could not backfill the console's charts for the time before the first sample"
+        );
         view.history.lock().asked.note_failure(&plan);
         return;
     };

@@ -72,7 +72,7 @@ impl Sample {
         // A lost leader leaves its figures out, but must not hide the state of the disks and of the
         // quorum.
         if let Err(problem) = sample.read_offsets(&view.bulk, &topics).await {
-            tracing::debug!("the console's sample lacks offsets: {}", problem.text);
+            tracing::debug!("the console could not sample offsets: {}", problem.text);
         }
 
         // Asking without the right would put a denial into the brokers' audit log with every sample.
@@ -258,7 +258,7 @@ impl Sample {
             tokio::time::timeout(CALL_TIMEOUT, measure_ages(&view.bulk, &mut sampled)).await,
             Ok(Ok(()))
         ) {
-            tracing::debug!("the console's sample lacks the ages of unread records");
+            tracing::debug!("the console could not sample the age of unread records");
         }
         self.groups = sampled.into_iter().collect();
     }

@@ -94,7 +94,11 @@ async fn run(
     news: Arc<Notify>,
 ) {
     let began = Instant::now();
-    let late = |_| Err(Problem::unavailable("The cluster took too long to answer."));
+    let late = |_| {
+        Err(Problem::unavailable(
+            "The cluster took too long to respond.",
+        ))
+    };
     let fact = timeout(SLOW_TIME_MAX, find).await.unwrap_or_else(late);
 
     let pause = if fact.is_ok() {

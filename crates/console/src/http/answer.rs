@@ -165,7 +165,7 @@ async fn read_fields<'c>(
         StatusCode::PAYLOAD_TOO_LARGE => {
             Problem::new(status, "The form is too large for the console.")
         }
-        _ => Problem::new(status, "The form did not arrive whole. Send it again."),
+        _ => Problem::new(status, "The form data is incomplete. Submit it again."),
     };
     let (form, turn) = site.bodies.read(body, bytes_max).await.map_err(refused)?;
     Ok((

@@ -43,7 +43,7 @@ pub(super) fn check(request: &Parts, guard: &Guard) -> Result<()> {
     let host = header(request, "host");
     if !guard.allows_host(host) {
         let remedy = "Add it with klamm console --host, or to klamm.console.hosts.";
-        let text = format!("The console does not answer to the name “{host}”. {remedy}");
+        let text = format!("The host name “{host}” is not allowed for this console. {remedy}");
         return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, text));
     }
 
@@ -55,7 +55,7 @@ pub(super) fn check(request: &Parts, guard: &Guard) -> Result<()> {
         )),
         _ => Err(Problem::new(
             StatusCode::METHOD_NOT_ALLOWED,
-            "The console takes only GET and POST.",
+            "The console accepts only GET and POST requests.",
         )),
     }
 }

@@ -30,9 +30,9 @@ pub(super) fn form(
     let body = html! {
         p.muted {
             @if console.sessions.provider().is_some() {
-                "Use your organisation's account. The console acts with its rights."
+                "Use your organisation's account. The console uses its permissions."
             } @else {
-                "Use your Kafka user. The console acts with its rights."
+                "Use your Kafka user. The console uses its permissions."
             }
         }
         (layout::clusters(console, section))
@@ -115,7 +115,7 @@ pub(super) async fn finish(
     let state = fields.get("state");
     let Some(value) = cookie(request, &format!("klamm-login-{state}")) else {
         let problem = openid::refused(
-            "This login took too long, or did not begin in this browser. Try again.",
+            "This login has expired, or was started in another browser. Try again.",
         );
         let unknown_user = "";
         audit::session(console, request, "login", unknown_user, Some(&problem));
@@ -162,7 +162,7 @@ pub(super) async fn finish(
 
 /// The audit line cuts a long reason, and an administrator needs all of it.
 fn log_failure(problem: &Problem) {
-    tracing::warn!("a login by OpenID Connect failed: {}", problem.text);
+    tracing::warn!("OpenID Connect login failed: {}", problem.text);
 }
 
 /// Ends the visitor's sessions with all clusters, and then that with the provider.
@@ -195,7 +195,7 @@ pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
         match provider.log_out(&*grant.lock().await).await {
             Ok(address) => onward = onward.or(address),
             Err(problem) => tracing::warn!(
-                "a logout did not reach the OpenID provider: {}",
+                "could not send a logout to the OpenID provider: {}",
                 problem.text
             ),
         }
@@ -210,7 +210,8 @@ pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
 
 /// Browsers apply the page's policy on forms to a redirect too, so a page leads on to the provider.
 fn leave(address: Url) -> Response {
-    let body = html! { a.button.primary href=(address) { "Log out at your organisation too" } };
+    let body =
+        html! { a.button.primary href=(address) { "Also log out of your organisation's account" } };
     (
         [("refresh", format!("0; url={address}"))],
         layout::bare("Logged out", body),

@@ -54,11 +54,11 @@ impl Server {
             && !address.ip().is_loopback()
         {
             tracing::warn!(
-                "the console on {address} has no login; everyone who reaches it can use the cluster"
+                "the console on {address} does not require a login; anyone who can reach it can use the cluster"
             );
         } else if !is_secure && !address.ip().is_loopback() {
             tracing::warn!(
-                "the console on {address} receives logins unencrypted; serve it over HTTPS"
+                "the console on {address} receives credentials unencrypted; serve it over HTTPS"
             );
         }
 

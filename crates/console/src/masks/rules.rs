@@ -60,7 +60,7 @@ impl Masks {
             let wrong = |problem| MasksError(format!("line {line}: {problem}"));
             if let Some(first) = lines.insert(key, line) {
                 return Err(wrong(format!(
-                    "{key} is set in line {first} already; put all in one list"
+                    "{key} is already set on line {first}; combine the values into one list"
                 )));
             }
             // A key without a dot gives two empty texts, which `set` refuses.
@@ -82,7 +82,7 @@ impl Masks {
             Some(Rule { name, .. }) => Err(MasksError(format!(
                 "a rule needs {name}.topics and {name}.fields, or {name}.topics and {name}.only"
             ))),
-            None if rules.is_empty() => Err(MasksError("the file has no rule".to_owned())),
+            None if rules.is_empty() => Err(MasksError("the file contains no rules".to_owned())),
             None => Ok(Self(rules.into_values().map(Arc::new).collect())),
         }
     }
@@ -144,7 +144,7 @@ impl Rule {
     fn add_topic(&mut self, item: &str) -> Result<(), String> {
         if !is_made_of(item, "_-.*") {
             return Err(format!(
-                "“{item}” is no name of a topic; only * is a wildcard"
+                "“{item}” is not a valid topic name; the only wildcard is *"
             ));
         }
         self.topics.push(item.to_owned());
@@ -158,7 +158,7 @@ impl Rule {
             None if item.split('.').all(is_name) => self.fields.push(Field::named(item)),
             None => {
                 return Err(format!(
-                    "“{item}” is no field; write email, first_name, card.number, @tag.PII or *"
+                    "“{item}” is not a valid field; examples: email, first_name, card.number, @tag.PII or *"
                 ));
             }
         }
@@ -183,7 +183,7 @@ impl Rule {
             (None, Some(path)) => only.paths.push(path),
             (None, None) => {
                 return Err(format!(
-                    "“{item}” is no field; write amount, customer.country, *.id or @tag.PUBLIC"
+                    "“{item}” is not a valid field; examples: amount, customer.country, *.id or @tag.PUBLIC"
                 ));
             }
         }
@@ -281,29 +281,32 @@ mod tests {
     #[test]
     fn a_rule_that_could_be_misread_is_refused() {
         for (text, expected) in [
-            ("# nothing", "the file has no rule"),
+            ("# nothing", "the file contains no rules"),
             ("a.topics=t", "a rule needs a.topics and a.fields"),
             ("a.topics=t\na.fields=", "a rule needs"),
             ("a.topics=t\na.field=x", "line 2: expected NAME.topics"),
             ("topics=t", "line 1: expected NAME.topics"),
             (
                 "a.fields=x\na.fields=y",
-                "line 2: a.fields is set in line 1",
+                "line 2: a.fields is already set on line 1",
             ),
-            ("a.topics=t;u", "line 1: “t;u” is no name"),
-            ("a.topics=^t.+", "line 1: “^t.+” is no name"),
+            ("a.topics=t;u", "line 1: “t;u” is not a valid topic name"),
+            ("a.topics=^t.+", "line 1: “^t.+” is not a valid topic name"),
             (
                 "a.fields=email # personal",
-                "line 1: “email # personal” is no field",
+                "line 1: “email # personal” is not a valid field",
             ),
-            ("a.fields=\"email\"", "line 1: “\"email\"” is no field"),
-            ("a.fields=$.email", "line 1: “$.email” is no field"),
-            ("a.fields=card.*", "line 1: “card.*” is no field"),
-            ("a.fields=@tag.", "line 1: “@tag.” is no field"),
-            ("a.fields=@tag.P*", "line 1: “@tag.P*” is no field"),
+            (
+                "a.fields=\"email\"",
+                "line 1: “\"email\"” is not a valid field",
+            ),
+            ("a.fields=$.email", "line 1: “$.email” is not a valid field"),
+            ("a.fields=card.*", "line 1: “card.*” is not a valid field"),
+            ("a.fields=@tag.", "line 1: “@tag.” is not a valid field"),
+            ("a.fields=@tag.P*", "line 1: “@tag.P*” is not a valid field"),
             ("a.topics=t\na.fields=x\na.only=", "line 3: a.only is empty"),
-            ("a.only=id*", "line 1: “id*” is no field"),
-            ("a.only=@key", "line 1: “@key” is no field"),
+            ("a.only=id*", "line 1: “id*” is not a valid field"),
+            ("a.only=@key", "line 1: “@key” is not a valid field"),
             ("a.shown=key", "line 1: “key” is neither"),
         ] {
             let error = Masks::parse(text.as_bytes()).unwrap_err().to_string();

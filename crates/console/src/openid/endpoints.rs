@@ -32,16 +32,16 @@ impl Endpoints {
         };
         let named = document["issuer"]
             .as_str()
-            .ok_or_else(|| wrong("names no issuer"))?;
+            .ok_or_else(|| wrong("does not specify an issuer"))?;
         if named.trim_end_matches('/') != issuer {
             // Microsoft Entra ID's address for all tenants has this placeholder in its issuer.
             let remedy = if named.contains("{tenantid}") {
-                "the address with your tenant's id, not one for all tenants"
+                "the URL with your tenant id, not a multi-tenant URL"
             } else {
-                "the issuer that the provider's tokens have"
+                "the issuer in the provider's tokens"
             };
             return Err(wrong(&format!(
-                "names the issuer {:?}, not {issuer:?}. Set klamm.console.oidc.issuer.url to {remedy}",
+                "specifies the issuer {:?}, not {issuer:?}. Set klamm.console.oidc.issuer.url to {remedy}",
                 cut(named, PROVIDER_TEXT_BYTES_MAX)
             )));
         }
@@ -52,7 +52,7 @@ impl Endpoints {
                 .filter(is_protected)
         };
         let required =
-            |name| optional(name).ok_or_else(|| wrong(&format!("has no {name} with https")));
+            |name| optional(name).ok_or_else(|| wrong(&format!("has no {name} with an https URL")));
         let methods = document["token_endpoint_auth_methods_supported"].as_array();
 
         Ok(Self {
@@ -109,7 +109,7 @@ mod tests {
         );
         let reason = of_all_tenants.err().unwrap().text;
         assert!(
-            reason.contains("https://id.invalid/{tenantid}") && reason.contains("your tenant's id"),
+            reason.contains("https://id.invalid/{tenantid}") && reason.contains("your tenant id"),
             "{reason}"
         );
         assert!(read("token_endpoint", "http://id.invalid/t").is_none());

@@ -57,7 +57,7 @@ impl Grant {
             text_claim(&self.token.get(), claim).or_else(|| text_claim(&self.id_token, claim));
         self.name = name.ok_or_else(|| {
             refused(format!(
-                "The tokens have no claim {claim} to name the user."
+                "The tokens have no {claim} claim to identify the user."
             ))
         })?;
         Ok(())

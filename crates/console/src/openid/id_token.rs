@@ -35,7 +35,7 @@ impl Parties<'_> {
         if self.claims(token)?["sub"] == subject {
             Ok(())
         } else {
-            Err(refused("The new ID token names another user."))
+            Err(refused("The new ID token is for a different user."))
         }
     }
 

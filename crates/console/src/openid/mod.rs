@@ -71,7 +71,7 @@ impl Provider {
     pub(crate) fn new(settings: &OpenId, home: Option<&str>) -> Result<Self, ServerError> {
         let wrong = |reason: &str| ServerError::OpenId(reason.to_owned());
         let home =
-            home.ok_or_else(|| wrong("it needs --public-url, or klamm.console.public.url"))?;
+            home.ok_or_else(|| wrong("--public-url or klamm.console.public.url is required"))?;
         if !Url::parse(&settings.issuer).is_ok_and(|url| is_protected(&url)) {
             return Err(wrong(
                 "the issuer's URL must begin with https://, unless its host is this machine",
@@ -141,7 +141,7 @@ impl Provider {
         let endpoints = self.endpoints().await?;
         // RFC 9207: a code of another provider must not be sent to this one.
         if (endpoints.names_issuer || !issuer.is_empty()) && issuer != endpoints.issuer {
-            return Err(refused("The answer comes from another issuer."));
+            return Err(refused("The response is from a different issuer."));
         }
 
         let callback = self.callback();
@@ -319,11 +319,11 @@ async fn send(request: RequestBuilder) -> Result<Value> {
             cause.source()
         });
         tracing::warn!(
-            "the OpenID provider does not answer: {}",
+            "the OpenID provider is not responding: {}",
             causes.last().unwrap_or(&error)
         );
         Problem::unavailable(
-            "The OpenID provider does not answer. The console's log has the reason.",
+            "The OpenID provider is not responding. The console's log has the reason.",
         )
     };
 
@@ -337,7 +337,7 @@ async fn send(request: RequestBuilder) -> Result<Value> {
         body.extend_from_slice(&chunk);
         if body.len() > PROVIDER_ANSWER_BYTES_MAX {
             return Err(Problem::unavailable(
-                "The OpenID provider sends too large an answer.",
+                "The OpenID provider's response is too large.",
             ));
         }
     }
@@ -351,7 +351,7 @@ async fn send(request: RequestBuilder) -> Result<Value> {
             Err(of_provider(text("error"), text("error_description")))
         }
         status => Err(Problem::unavailable(format!(
-            "The OpenID provider answered {status}.{}",
+            "The OpenID provider returned {status}.{}",
             quote(text("error_description"))
         ))),
     }
@@ -366,7 +366,7 @@ pub(crate) fn of_provider(error: &str, description: &str) -> Problem {
         cut(error, 60)
     };
     refused(format!(
-        "The OpenID provider refused: {}.{}",
+        "The OpenID provider rejected the request: {}.{}",
         code.escape_debug(),
         quote(description)
     ))
@@ -382,7 +382,7 @@ fn quote(description: &str) -> String {
         String::new()
     } else {
         format!(
-            " It says: “{}”",
+            " Its message: “{}”",
             cut(&words.join(" "), PROVIDER_TEXT_BYTES_MAX)
         )
     }

@@ -28,23 +28,23 @@ pub(super) fn is_opaque(token: &str) -> bool {
 pub(super) fn explain(grant: &Grant, setting: BrokerToken, reason: &ConnectError) -> String {
     let token = grant.token.get();
     if !reason.sasl_message().is_some_and(says_invalid_token) {
-        return format!("The cluster refused the login with your token: {reason}.");
+        return format!("The cluster rejected the login with your token: {reason}.");
     }
 
     let start = match (grant.uses_id_token, setting) {
         (false, _) if is_opaque(&token) => {
             return "The provider's access token is opaque, so the brokers cannot check it. Set \
-                    klamm.console.oidc.token=id, or ask for a scope that gives a token for the brokers."
+                 klamm.console.oidc.token=id, or request a scope that yields a token for the brokers."
                 .to_owned();
         }
-        (false, _) => "The cluster refused your access token.",
-        (true, BrokerToken::Id) => "The cluster refused your ID token.",
+        (false, _) => "The cluster rejected your access token.",
+        (true, BrokerToken::Id) => "The cluster rejected your ID token.",
         (true, _) => {
-            "The provider's access token is opaque, and the cluster refused your ID token too."
+            "The provider's access token is opaque, and the cluster rejected your ID token too."
         }
     };
     format!(
-        "{start} {} The broker's audit log has its reason.",
+        "{start} {} The broker's audit log has the reason.",
         likely_cause(&token)
     )
 }
@@ -57,12 +57,12 @@ fn says_invalid_token(sasl_message: &str) -> bool {
 
 fn likely_cause(token: &str) -> String {
     if expiry_ms(token).is_some_and(|end_ms| end_ms <= now_ms()) {
-        return "It has expired already, so the provider's clock differs from that of the console."
+        return "It has already expired, so the provider's and the console's clocks differ."
             .to_owned();
     }
     if groups(token, "groups").is_err() {
-        return "Its claim groups cannot be used, usually because you are in too many groups. Have the provider \
-                send only the groups that are assigned to the application."
+        return "Its groups claim cannot be used, usually because you are in too many groups. Have the provider send \
+             only the groups that are assigned to the application."
             .to_owned();
     }
 

@@ -31,7 +31,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             if refusal.code == ErrorCode::SECURITY_DISABLED =>
         {
             let advice = html! {
-                "Every client may do everything. The setting " code { "authorizer.class.name" }
+                "All clients have full access. The setting " code { "authorizer.class.name" }
                 " turns ACLs on."
             };
             return Ok(Page::new(
@@ -69,9 +69,9 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .column(Long("Resource"), |(acl, _)| resource(acl))
         .by("resource", |(acl, _)| resource(acl))
         .column(Action, |(acl, number)| removal(acl, *number))
-        .or(empty("No ACLs yet", "Rights that you add appear here."));
+        .or(empty("No ACLs yet", "ACLs that you add appear here."));
     let body = html! {
-        (addition(fields)) (form::filter(fields, "Part of a principal or resource", html! {})) (table)
+        (addition(fields)) (form::filter(fields, "Filter by principal or resource", html! {})) (table)
     };
     Ok(Page::new("ACLs", body))
 }

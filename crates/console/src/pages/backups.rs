@@ -41,7 +41,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
     let content = found.map_or_else(pending, |all| {
         html! {
-            @if all.is_empty() { (empty("No backups", html! { "Make one with " code { "klamm backup" } "." })) }
+            @if all.is_empty() { (empty("No backups", html! { "Create one with " code { "klamm backup" } "." })) }
             @for backup in all.iter() {
                 @let state = backup.state(now_ms());
                 @let tone = if matches!(state, State::Ok | State::Copying) { Tone::Good } else { Tone::Bad };

@@ -68,7 +68,7 @@ pub(super) async fn moves(visit: &Visit) -> Result<Page> {
             })
             .by("left", |standing| standing.bytes - standing.copied_bytes)
             .or(empty(
-                "No moves under way",
+                "No reassignments in progress",
                 "Partitions appear here while their replicas are copied to other brokers.",
             ))
     });
@@ -120,7 +120,7 @@ fn shown(visit: &Visit, plan: &Plan) -> Markup {
 
     html! {
         @if plan.steps.is_empty() {
-            p.notice.verdict.good { strong { "Nothing to move" } span { "No move would make the brokers more even." } }
+            p.notice.verdict.good { strong { "Nothing to move" } span { "No reassignment would improve the balance." } }
         } @else {
             p.notice.verdict.warning {
                 strong { "A plan is ready" }
@@ -134,7 +134,7 @@ fn shown(visit: &Visit, plan: &Plan) -> Markup {
                 div { dt { "Skew of " (measure) } dd { (change(format!("{:.0}\u{a0}%", skew.before), format!("{:.0}\u{a0}%", skew.after))) } }
             }
         }
-        (section("Brokers, now and afterwards", brokers))
+        (section("Brokers before and after", brokers))
         @if !plan.steps.is_empty() { (section("Steps", steps)) }
     }
 }

@@ -103,7 +103,7 @@ pub(super) fn table_of(
     let state = |id: &i32| match node(id).filter(|node| !node.is_fenced) {
         None => badge(Tone::Bad, "Down"),
         Some(_) if dirs(id).any(|(dir, _)| dir.state.is_err()) => badge(Tone::Bad, "Disk offline"),
-        Some(_) if !troubles(sample, *id).is_empty() => badge(Tone::Warning, "Unwell"),
+        Some(_) if !troubles(sample, *id).is_empty() => badge(Tone::Warning, "Degraded"),
         Some(_) if has_flaws(sample, *id) => badge(Tone::Warning, "Damaged replicas"),
         Some(_) => html! {},
     };
@@ -227,7 +227,7 @@ async fn partitions(visit: &Visit, id: i32, sample: &Sample) -> Result<Markup> {
         })
         .or(empty(
             "No partitions",
-            "The broker has no replica that you may see.",
+            "The broker has no replicas that you can access.",
         )))
 }
 

@@ -124,7 +124,7 @@ pub(super) fn notices(found: &Found) -> Markup {
 pub(super) fn mask_notice(mask: &Mask) -> Markup {
     html! {
         p.notice.plain {
-            "Some data is masked, also in searches and exports. Seeing it takes an ACL that allows ALTER on the "
+            "Some data is masked, also in searches and exports. Viewing it requires an ACL that allows ALTER on the "
             "topic name " code { (list(mask.resources())) } "."
         }
     }
@@ -263,12 +263,9 @@ pub(super) fn time_link(topic: &str, row: &Row) -> Markup {
 
 fn nothing(found: &Found, topic: &str, is_filtered: bool) -> Markup {
     if !found.cursor.is_empty() {
-        empty(
-            "Nothing found so far",
-            "The search has not reached the end.",
-        )
+        empty("No matches so far", "The search has not reached the end.")
     } else if is_filtered {
-        empty("No record matches", "The search has reached the end.")
+        empty("No matching records", "The search has reached the end.")
     } else {
         empty(
             "No records here",

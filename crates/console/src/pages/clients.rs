@@ -66,13 +66,13 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         } else {
             empty(
                 "No clients to show",
-                "Klamm's brokers count their busiest clients.",
+                "Klamm brokers report their busiest clients here.",
             )
         });
 
     // `counters` has each broker's answer, and is empty until they were asked. `gaps` names the brokers that gave
     // no figures.
-    let filter = form::filter(fields, "Part of a user or client id", html! {});
+    let filter = form::filter(fields, "Filter by user or client id", html! {});
     Ok(Page::new(
         "Clients",
         html! { (filter) (live("clients", html! { (gaps(&sample.nodes.counters)) (table) })) },
@@ -112,10 +112,7 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
         .column(Action, |&(entity, name, _, number)| {
             removal(entity, name, number)
         })
-        .or(empty(
-            "No quotas yet",
-            "Every client may use as much as it can.",
-        ));
+        .or(empty("No quotas yet", "Clients are not throttled."));
 
     let addition = html! {
         details.card.changes open[fields.has("quota")] {
@@ -136,7 +133,7 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
     };
     Ok(Page::new(
         "Clients",
-        html! { (addition) (form::filter(fields, "Part of a name", html! {})) (table) },
+        html! { (addition) (form::filter(fields, "Filter by name", html! {})) (table) },
     ))
 }
 
@@ -157,8 +154,7 @@ pub(super) async fn change_quota(visit: &Visit) -> Result<String> {
         .is_none()
         .then(|| parse_quota(quota, fields.get("value").trim()))
         .transpose();
-    let value =
-        value.map_err(|reason| Problem::invalid(format!("The value is wrong: {reason}.")))?;
+    let value = value.map_err(|reason| Problem::invalid(format!("Invalid value: {reason}.")))?;
 
     visit.record("entity", &entity);
     visit.record(

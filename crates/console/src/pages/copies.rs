@@ -66,7 +66,7 @@ pub(super) async fn mirrors(visit: &Visit) -> Result<Page> {
             .minor()
             .column(Number("Last heartbeat"), |flow| known(flow.heartbeat_ms, ago))
             .column(Number("Last checkpoint"), |flow| known(flow.checkpoint_ms, ago))
-            .or(empty("No flows into this cluster", "A flow appears here with its topic of checkpoints."));
+            .or(empty("No flows into this cluster", "A flow appears here once its checkpoints topic exists."));
         html! { (hidden(*unseen)) (section("Exact mirrors", topics)) (section("MirrorMaker 2", flows)) }
     });
     Ok(Page::new("Copies", live("mirrors", content)))
@@ -192,5 +192,5 @@ fn role(topic: &Exact) -> Markup {
 }
 
 fn hidden(topics: usize) -> Markup {
-    html! { @if topics > 0 { p.notice.warning { "This leaves out " (plural(topics, "topic")) " whose settings you may not see." } } }
+    html! { @if topics > 0 { p.notice.warning { "This list omits " (plural(topics, "topic")) " whose settings you are not authorized to view." } } }
 }

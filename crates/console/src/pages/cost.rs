@@ -50,7 +50,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         Some(Ok(bill)) => html! { (summary(&bill)) (topics(visit, &bill)) (advice(visit, &bill)) },
         Some(Err(reason)) => empty(
             "No traffic between racks to show",
-            html! { "The reason: " (reason) "." },
+            html! { "Reason: " (reason) "." },
         ),
     };
     Ok(Page::new(
@@ -63,9 +63,9 @@ fn price_form(fields: &Fields) -> Markup {
     let usual = Prices::default();
     html! {
         form.row method="get" {
-            (form::input(fields, "gb", "Price of a GB between racks", &usual.gigabyte.to_string()))
-            (form::input(fields, "put", "Of a million PUTs", &usual.million_puts.to_string()))
-            (form::input(fields, "get", "Of a million GETs", &usual.million_gets.to_string()))
+            (form::input(fields, "gb", "Price per GB between racks", &usual.gigabyte.to_string()))
+            (form::input(fields, "put", "Price per million PUTs", &usual.million_puts.to_string()))
+            (form::input(fields, "get", "Price per million GETs", &usual.million_gets.to_string()))
             button { "Use these prices" }
         }
     }
@@ -83,8 +83,7 @@ fn prices(fields: &Fields) -> Result<Prices> {
         .filter(|(name, _)| !fields.get(name).trim().is_empty())
     {
         let parsed = Prices::parse(fields.get(name));
-        *price =
-            parsed.map_err(|reason| Problem::invalid(format!("A price is wrong: {reason}.")))?;
+        *price = parsed.map_err(|reason| Problem::invalid(format!("Invalid price: {reason}.")))?;
     }
     Ok(prices)
 }
@@ -108,11 +107,11 @@ fn summary(bill: &Bill) -> Markup {
             ("Producers", &bill.total.produced.shown()),
             ("Replication", &bill.total.replicated.shown()),
             ("Consumers", &bill.total.consumed.shown()),
-            ("Requests to the store", &format!("{:.1}/s, {:.2} a month", put + get + list, bill.requests_per_month)),
+            ("Object store requests", &format!("{:.1}/s, {:.2} a month", put + get + list, bill.requests_per_month)),
         ]))
         @if bill.total.is_estimate() {
             p.notice {
-                "~ marks an estimate: clients and followers of unknown racks count as spread evenly over " (bill.racks) " racks. Set "
+                "~ marks an estimate: clients and followers of unknown racks are assumed to be spread evenly over " (bill.racks) " racks. Set "
                 code { "klamm.rack.subnets" } " to measure clients."
             }
         }
@@ -144,7 +143,7 @@ fn topics(visit: &Visit, bill: &Bill) -> Markup {
         .by("cost", |cost| cost.per_month)
         .or(empty(
             "No traffic",
-            "No topic was written or read in the last seconds.",
+            "No topic was written or read in the last few seconds.",
         ))
 }
 
@@ -160,7 +159,7 @@ fn advice(visit: &Visit, bill: &Bill) -> Markup {
         .column(Long("Change"), |advice| &advice.text)
         .or(empty(
             "Nothing to save",
-            "Neither relaying nor client.rack would lower this bill.",
+            "Neither relay replication nor client.rack would lower this bill.",
         ));
     section("Savings", table)
 }

@@ -62,7 +62,7 @@ pub(super) fn sections(
             }
             @if !elections.is_empty() {
                 @let rows = elections.iter().copied().take(DAMAGE_ROWS_MAX).map(election_row);
-                (section("Waiting elections", table([Long("Partition"), Short("Waits for broker")], rows)))
+                (section("Blocked elections", table([Long("Partition"), Short("Waits for broker")], rows)))
             }
             @if !scrubs.is_empty() {
                 @let rows = scrubs.iter().map(|(id, scrub)| scrub_row(**id, scrub));

@@ -30,8 +30,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     }
 
     let nothing = empty(
-        "No copies of databases",
-        html! { "Make one with " code { "klamm database copy NAME --from URL --to URL" } "." },
+        "No database copies",
+        html! { "Create one with " code { "klamm database copy NAME --from URL --to URL" } "." },
     );
     let columns = [
         Long("Copy"),
@@ -63,13 +63,13 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
         .await?
         .into_iter()
         .find(|copy| copy.name == name);
-    let copy = copy.ok_or_else(|| Problem::missing("There is no such copy."))?;
+    let copy = copy.ok_or_else(|| Problem::missing("There is no such database copy."))?;
     let status = copy.status(now_ms());
 
     let connectors = html! { @for (_, connector) in copy.connectors() { (link("connectors", &connector.name)) " " } };
     let body = html! {
-        @if !status.problems.is_empty() { p.notice.bad { "A connector has failed, and its page has the error." } }
-        @if !status.warnings.is_empty() { p.notice.plain { "A connector has warnings, which its page shows." } }
+        @if !status.problems.is_empty() { p.notice.bad { "A connector has failed. See its page for the error." } }
+        @if !status.warnings.is_empty() { p.notice.plain { "A connector has warnings. See its page for details." } }
         (facts(&[
             ("State", &state(status.state)),
             ("Delay", &known(status.lag_ms, duration)),
@@ -113,7 +113,7 @@ async fn tables(visit: &Visit, status: &Status) -> Result<Markup> {
         Number("Lag"),
         Long("Note"),
     ];
-    let nothing = empty("No tables", "The source has reported none yet.");
+    let nothing = empty("No tables", "The source has not reported any tables yet.");
     Ok(page.table(columns, nothing, |table| {
         cells![
             table.name(),

@@ -15,7 +15,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let find = async move { Ok(doctor::examine(&admin, &Options::default()).await?) };
     let content = visit.cluster.slow.get("doctor", LASTING, find).await?.map_or_else(pending, |report| {
         html! {
-            @if report.findings.is_empty() { (empty("No findings", "Nothing that was examined is wrong or risky.")) }
+            @if report.findings.is_empty() { (empty("No findings", "The checks found no problems or risks.")) }
             @for finding in &report.findings {
                 @let tone = match finding.severity { Severity::Critical => Tone::Bad, Severity::Warning => Tone::Warning, _ => Tone::Plain };
                 article.card.finding.(tone) {

@@ -25,7 +25,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
     let filter = form::filter(
         fields,
-        "Part of a text or kind",
+        "Filter by text or kind",
         form::checkbox(fields, "warnings", "Only warnings"),
     );
     Ok(Page::new(
@@ -50,5 +50,5 @@ pub(super) fn table(visit: &Visit, events: &[Event]) -> Markup {
         .minor()
         .column(Long("Event"), |event| cut(&event.text, 1000).into_owned())
         .first_by("time")
-        .or(empty("No events", "A broker remembers its latest events since its start."))
+        .or(empty("No events", "Each broker keeps its most recent events since startup."))
 }

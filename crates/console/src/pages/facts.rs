@@ -153,8 +153,8 @@ pub(super) async fn events(visit: &Visit) -> Result<Option<Arc<Answers<Vec<Event
 /// Stands in for a fact that is still being found.
 pub(super) fn pending() -> Markup {
     empty(
-        "Asking the cluster…",
-        html! { "The answer appears here. " a href="" { "Reload" } },
+        "Querying the cluster…",
+        html! { "The result will appear here. " a href="" { "Reload" } },
     )
 }
 

@@ -31,8 +31,8 @@ const OPTIONS: [(&str, &str); 8] = [
     ("from", "From"),
     ("columns", "Columns"),
     ("max", "Read at most"),
-    ("whole", "Whole values"),
-    ("uncommitted", "Also aborted and open"),
+    ("whole", "Show full values"),
+    ("uncommitted", "Include uncommitted"),
 ];
 const OPTION_BYTES_MAX: usize = 60;
 
@@ -62,7 +62,7 @@ pub(super) fn form(visit: &Visit, topic: &str, rows: &[Row]) -> Markup {
 fn options(fields: &Fields) -> Markup {
     html! {
         div.row {
-            (form::input(fields, "q", "Text", "Besides a condition"))
+            (form::input(fields, "q", "Text", "In addition to a condition"))
             (form::input(fields, "key", "Key", "Exact key"))
             (form::input(fields, "partitions", "Partitions", "All, or 0, 4-7"))
         }
@@ -70,11 +70,11 @@ fn options(fields: &Fields) -> Markup {
             (form::select(fields, "from", "Start", STARTS))
             (form::input(fields, "at", "Offset, UTC time or age", "42, 2025-01-31, 15m"))
             (form::select(fields, "max", "Read at most", BOUNDS))
-            (form::checkbox(fields, "uncommitted", "Also aborted and open"))
+            (form::checkbox(fields, "uncommitted", "Include uncommitted"))
         }
         div.row {
             (form::input(fields, "columns", "Columns", "amount, customer.country"))
-            (form::checkbox(fields, "whole", "Whole values"))
+            (form::checkbox(fields, "whole", "Show full values"))
         }
     }
 }
@@ -94,7 +94,7 @@ fn options_in_force(visit: &Visit) -> Markup {
 
     html! {
         @if !set.is_empty() {
-            nav.chips.in-force aria-label="Options in force" {
+            nav.chips.in-force aria-label="Active options" {
                 @for &(name, label) in set {
                     a href=(anew(visit, &[(name, "")])) title="Remove this option" {
                         (label) (cut(&value(name), OPTION_BYTES_MAX))

@@ -82,8 +82,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .first_by("name")
         .or(if is_troubled {
             empty(
-                "No group is in trouble",
-                "All of them read, or have nothing new to read.",
+                "No unhealthy groups",
+                "All groups are consuming, or have no new records to consume.",
             )
         } else {
             nothing
@@ -93,11 +93,11 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         fields,
         "show",
         "Show",
-        [("", "All"), ("troubled", "In trouble")],
+        [("", "All"), ("troubled", "Unhealthy")],
     );
     Ok(Page::new(
         "Groups",
-        html! { (form::filter(fields, "Part of a name", kinds)) (live("groups", table)) },
+        html! { (form::filter(fields, "Filter by name", kinds)) (live("groups", table)) },
     ))
 }
 
@@ -136,7 +136,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         @if lost > 0 {
             p.notice.warning {
                 "The group has missed " (plural(lost as usize, "record")) ": they were deleted before it read them, "
-                "and do not count as lag. Its consumers go on by auto.offset.reset."
+                "and do not count as lag. Its consumers continue according to auto.offset.reset."
             }
         }
         (facts(&[
@@ -152,7 +152,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
                 // The chart ends with the lag that was just read, so that it agrees with the figure above. The last
                 // argument is the text for a chart that lacks points.
                 (chart("Lag in records", &history.ending_with(span.end, lag as f64), &span, compact, COLLECTING))
-                (chart("Age of the oldest unread record", &delays, &span, |ms| duration(ms as i64), "It needs two samples, and READ on the topics."))
+                (chart("Age of the oldest unread record", &delays, &span, |ms| duration(ms as i64), "Requires two samples, and READ on the topics."))
             }
         }
         (section("Partitions", partitions(visit, &positions)))
@@ -160,8 +160,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         @if !events.is_empty() { (section("Rebalances", super::events::table(visit, &events))) }
     };
 
-    let question =
-        "The group's offsets are deleted with it. Its consumers will start by auto.offset.reset.";
+    let question = "The group's offsets are deleted with it. Its consumers will start according to auto.offset.reset.";
     let actions = html! {
         @if group.protocol_type == "streams" { a.button href=(path(&["streams", id])) { "Topology" } }
         (form::confirm("delete", "Delete group", question, html! {}))
@@ -298,7 +297,7 @@ fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Markup {
         .by("lag", |position| position.lag)
         .or(empty(
             "No offsets",
-            "The group has committed none, and has no partitions assigned.",
+            "The group has no committed offsets and no assigned partitions.",
         ))
 }
 

@@ -166,7 +166,7 @@ pub(super) fn verdict(
         (
             usize::from(connectors.is_err() && !is_denied),
             "Connect cluster",
-            "not answering",
+            "not responding",
             "/connectors",
         ),
         (with(GroupFault::Stuck), "group", "stuck", troubled),
@@ -186,7 +186,7 @@ pub(super) fn verdict(
         (
             usize::from(sample.exists() && !sample.has_groups()),
             "group coordinator",
-            "not answering",
+            "not responding",
             "/groups",
         ),
     ];
@@ -207,8 +207,8 @@ pub(super) fn verdict(
                 span {
                     "All brokers are up, all replicas are in sync, and no group "
                     @if known().next().is_some() { "or connector " } "has stopped."
-                    @if is_denied { " You may not see the connectors." }
-                    @if sample.group_count > Some(sample.groups.len()) { " Only " (plural(sample.groups.len(), "group")) " are watched." }
+                    @if is_denied { " You are not authorized to view connectors." }
+                    @if sample.group_count > Some(sample.groups.len()) { " Only " (plural(sample.groups.len(), "group")) " are monitored." }
                 }
             } @else {
                 strong { "Needs attention" }

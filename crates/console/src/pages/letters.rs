@@ -93,7 +93,7 @@ pub(super) async fn list(
         cells![
             html! {
                 input.changes type="checkbox" form="ticked" name="letters" value=(LetterPosition::of(row).written())
-                    disabled[!is_unsent(row)] aria-label={ "Choose offset " (row.offset) " of partition " (row.partition) };
+                    disabled[!is_unsent(row)] aria-label={ "Select offset " (row.offset) " of partition " (row.partition) };
                 (browser::time_link(name, row))
                 @if let Some((_, link)) = &details.origin { small { "from " (link) } }
             },
@@ -107,7 +107,7 @@ pub(super) async fn list(
                         (badge(Tone::Warning, "Incomplete"))
                     } @else {
                         @if details.has_failed_again { (badge(Tone::Warning, "Failed again")) }
-                        a.button.small.changes href=(send) { "Send back…" }
+                        a.button.small.changes href=(send) { "Redrive…" }
                         // A value that is masked for the visitor cannot be edited.
                         @if row.mask.is_empty() { a.button.small.changes href={ (send) "?edit=on" } { "Edit…" } }
                     }
@@ -207,7 +207,7 @@ pub(super) async fn sent_notice(
 
     Some(match receipts.get(&letter)? {
         Receipt::Unconfirmed => html! {
-            p.notice.warning { "This letter may have been sent back: the broker has not confirmed the copy." }
+            p.notice.warning { "This record may have been redriven: the broker did not acknowledge the write." }
         },
         Receipt::Sent {
             partition,
@@ -215,8 +215,8 @@ pub(super) async fn sent_notice(
             time_ms,
         } => html! {
             p.notice.good {
-                "This letter was sent back at " (stamp(time_ms)) " " span.zone { "UTC" } ". "
-                a href=(copy_address(origin.topic, partition, offset)) { "Open the copy" }
+                "This record was redriven at " (stamp(time_ms)) " " span.zone { "UTC" } ". "
+                a href=(copy_address(origin.topic, partition, offset)) { "Open the new record" }
             }
         },
     })
@@ -312,11 +312,11 @@ async fn send_one(
 ) -> Result<bool> {
     if Instant::now() >= deadline {
         return Err(Problem::unavailable(
-            "The time for one request is up. Send the rest with the next one.",
+            "The request reached its time limit. Redrive the remaining records in another request.",
         ));
     }
 
-    let gone = || Problem::invalid("The letter is gone, or not committed.");
+    let gone = || Problem::invalid("The dead-letter record no longer exists, or is not committed.");
     let batch = picker
         .pick(place.partition, place.offset)
         .await?
@@ -326,8 +326,7 @@ async fn send_one(
         record_at(&batch, place.offset).filter(|record| record.timestamp == place.timestamp_ms);
     let record = record.ok_or_else(gone)?;
 
-    let unnamed =
-        || Problem::invalid("The record's headers do not name the topic that it came from.");
+    let unnamed = || Problem::invalid("The record's headers do not specify its original topic.");
     let target = resend::target(
         visit,
         dead_letters::origin(&record).ok_or_else(unnamed)?.topic,
@@ -350,7 +349,7 @@ fn posted_places(fields: &Fields) -> Result<BTreeSet<LetterPosition>> {
     {
         Some(places) if (1..=BULK_LETTERS_MAX).contains(&places.len()) => Ok(places),
         _ => Err(Problem::invalid(format!(
-            "Tick between 1 and {BULK_LETTERS_MAX} letters."
+            "Select between 1 and {BULK_LETTERS_MAX} records."
         ))),
     }
 }
@@ -361,13 +360,12 @@ fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'
         "connector",
         connector.map_or("", |connector| connector.name),
     );
-    let question = "Each goes back to the topic that it came from, the oldest first, and all consumers of that \
-                    topic get it again.";
+    let question = "Each record is written to its original topic, oldest first, and its consumers receive it again.";
     let all = html! { (back) (form::hidden("letters", &unsent.join(" "))) };
     html! {
         div.actions.changes {
-            form #ticked method="post" action=(action) { (back) button { "Send the ticked letters back" } }
-            (form::confirm_to(&action, "unsent", &format!("Send all {} back", count(unsent.len())), question, all))
+            form #ticked method="post" action=(action) { (back) button { "Redrive selected records" } }
+            (form::confirm_to(&action, "unsent", &format!("Redrive all {}", count(unsent.len())), question, all))
         }
     }
 }
@@ -375,13 +373,13 @@ fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'
 fn pager(visit: &Visit, found: &Found) -> Markup {
     html! {
         nav.pager aria-label="Pages" {
-            span { (plural(found.rows.len(), "letter")) ", the newest first" }
+            span { (plural(found.rows.len(), "letter")) ", newest first" }
             @if visit.fields.has("cursor") { a.button href=(visit.link(&[("cursor", "")])) { "First page" } }
             @if !found.cursor.is_empty() {
                 @if !visit.fields.has("many") {
                     a.button href=(visit.link(&[("many", "on")])) { "Show up to " (BULK_LETTERS_MAX) }
                 }
-                a.button rel="next" href=(visit.link(&[("cursor", &found.cursor)])) { "Older letters" }
+                a.button rel="next" href=(visit.link(&[("cursor", &found.cursor)])) { "Older records" }
             }
         }
     }
@@ -390,8 +388,8 @@ fn pager(visit: &Visit, found: &Found) -> Markup {
 fn incomplete_notice() -> Markup {
     html! {
         p.notice.plain {
-            "A letter that was sent back by another console, or before this one started, may lack its mark. "
-            "The topic that it came from is too long to search, or you may not read it."
+            "A record that was redriven by another console, or before this one started, may not be marked as sent. "
+            "Its original topic is too large to search, or you are not authorized to read it."
         }
     }
 }

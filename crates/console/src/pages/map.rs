@@ -85,26 +85,26 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let (readers, more_readers) = around(readers, &names);
 
     let content = html! {
-        @if let Some(problem) = connect_problem { p.notice.warning { "Connectors are not drawn. " (problem.text) } }
-        @if !sample.exists() { p.notice.plain { "Asking the cluster… Producers and readers are not drawn yet." } }
+        @if let Some(problem) = connect_problem { p.notice.warning { "Connectors are not shown. " (problem.text) } }
+        @if !sample.exists() { p.notice.plain { "Querying the cluster… Producers and consumers are not shown yet." } }
         @if sample.group_count > Some(sample.groups.len()) {
-            p.notice.plain { "Readers are known for only " (count(sample.groups.len())) " of " (known(sample.group_count, count)) " groups." }
+            p.notice.plain { "Consumed topics are known for only " (count(sample.groups.len())) " of " (known(sample.group_count, count)) " groups." }
         }
         @if names.is_empty() {
-            (empty("Nothing to draw", "No topic that you may see fits."))
+            (empty("Nothing to show", "None of the topics that you can access match."))
         } @else {
             (flow::draw(&writers, &Vec::from_iter(nodes), &readers))
         }
         p.muted {
             @if total > names.len() { "These are the busiest " (names.len()) " of " (count(total)) " topics. " }
-            @if more_writers + more_readers > 0 { (count(more_writers + more_readers)) " more writers and readers are left out. " }
-            "Rates are records, and for producers the bytes of all their requests. "
-            @if sample.nodes.clients.is_empty() { "Only Klamm's brokers name producers, and only with DESCRIBE_CONFIGS on the cluster." }
+            @if more_writers + more_readers > 0 { (count(more_writers + more_readers)) " more producers and consumers are not shown. " }
+            "Rates are in records per second. Producer rates are in bytes, across all their requests. "
+            @if sample.nodes.clients.is_empty() { "Only Klamm brokers report producers, and only with DESCRIBE_CONFIGS on the cluster." }
         }
     };
     Ok(Page::new(
         "Map",
-        html! { (form::filter(fields, "Part of any name", html! {})) (live("map", content)) },
+        html! { (form::filter(fields, "Filter by name", html! {})) (live("map", content)) },
     ))
 }
 

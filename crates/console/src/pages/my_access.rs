@@ -70,16 +70,16 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         p.muted {
             @match &visit.user.name {
                 Some(user) => { "You are logged in as " strong { (name(user)) } ". " }
-                None => "This console has no login, so all visitors have these rights. ",
+                None => "This console has no login, so all users have these permissions. ",
             }
-            "The brokers work this list out from the ACLs for you and your groups. "
-            "A thing on which you lack DESCRIBE is not listed."
+            "The brokers compute this list from the ACLs for you and your groups. "
+            "Resources on which you lack DESCRIBE are not listed."
         }
         @if visit.console.config.is_read_only {
-            p.notice.plain { "This console is read-only, and refuses changes whatever your rights are." }
+            p.notice.plain { "This console is read-only, and rejects changes regardless of your permissions." }
         }
         (section("Cluster", html! { div.card.padded { (operations(&on_cluster)) } }))
-        (form::filter(&visit.fields, "Part of a name", html! {}))
+        (form::filter(&visit.fields, "Filter by name", html! {}))
         // A part that does not apply is left out, and one that has failed shows its problem.
         @for (title, part) in parts {
             @if let Some(part) = part.transpose() { (section(title, part.unwrap_or_else(|problem| alert(&problem)))) }
@@ -160,7 +160,7 @@ async fn masks(visit: &Visit) -> Result<Option<Markup>> {
         if hidden.contains(resource) {
             cells![
                 resource,
-                html! { "Masked. Seeing them takes ALTER on this topic name." }
+                html! { "Masked. Viewing them requires ALTER on this topic name." }
             ]
         } else {
             cells![resource, badge(Tone::Good, "Visible")]

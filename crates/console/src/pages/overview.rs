@@ -85,7 +85,7 @@ fn charts(visit: &Visit, sample: &Sample) -> Markup {
     let span = history.span();
     let is_denied = sample.group_count.is_some() && sample.log_dirs.is_empty();
     let no_sizes = if is_denied {
-        "Sizes need DESCRIBE on the cluster."
+        "Sizes require DESCRIBE on the cluster."
     } else {
         COLLECTING
     };
@@ -147,7 +147,7 @@ fn furthest_behind(visit: &Visit, sample: &Sample) -> Markup {
     if lags.is_empty() {
         return empty(
             "No lag to show",
-            "A group appears here once its offsets were sampled.",
+            "A group appears here once its offsets have been sampled.",
         );
     }
 

@@ -73,10 +73,10 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
             h2 { "Produce a record" }
             (form::input(fields, "key", "Key", &key_hint))
             @match &with_example {
-                Some(example) => (form::area(example, "value", "Value: an example of the schema, to be edited", no_hint, value_rows)),
+                Some(example) => (form::area(example, "value", "Value (example from the schema)", no_hint, value_rows)),
                 None => (form::area(fields, "value", "Value", no_hint, value_rows)),
             }
-            (form::area(fields, "headers", "Headers, one on each line", "name=value", header_rows))
+            (form::area(fields, "headers", "Headers, one per line", "name=value", header_rows))
             div.row {
                 (format("key-format", "Key format", key))
                 (format("value-format", "Value format", value))
@@ -217,14 +217,16 @@ async fn check_without_schema(visit: &Visit, topic: &str, part: &str) -> Result<
     let reason = match subject(visit, topic, part).await {
         Subject::Missing => return Ok(()),
         Subject::Registered => {
-            format!("{topic}-{part} has a schema, and its consumers may stop at any other {part}.")
+            format!(
+                "{topic}-{part} has a schema, and its consumers may fail on a {part} that does not use it."
+            )
         }
         Subject::Unknown => {
-            format!("The registry does not say whether {topic}-{part} has a schema.")
+            format!("The registry did not report whether {topic}-{part} has a schema.")
         }
     };
     Err(Problem::invalid(format!(
-        "{reason} Choose “JSON to latest schema”, or tick the box to write without it."
+        "{reason} Choose “JSON to latest schema”, or select the checkbox to write without it."
     )))
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
     let nothing = empty(
         "No queues",
-        html! { "Make one with " code { "klamm queue create NAME" } "." },
+        html! { "Create one with " code { "klamm queue create NAME" } "." },
     );
     let columns = [
         Long("Queue"),

@@ -22,9 +22,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let features = visit.cluster.admin.describe_features().await?;
     let quorum = match visit.cluster.admin.describe_quorum().await {
         Err(error) if Problem::from(error.clone()).status.is_server_error() => {
-            let remedy = "Check that a majority of the controllers run and reach each other.";
+            let remedy =
+                "Check that a majority of the controllers are running and can reach each other.";
             return Err(Problem::unavailable(format!(
-                "The quorum does not answer: {error}. {remedy}"
+                "The quorum is not responding: {error}. {remedy}"
             )));
         }
         quorum => quorum?,

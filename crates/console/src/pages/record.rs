@@ -69,7 +69,7 @@ pub(super) async fn show(
     let sent = letters::sent_notice(visit, topic, name.partition, &record).await;
     let send = html! {
         a.button.changes href={ (browser::record_address(topic, name.partition, record.offset)) "/send" } {
-            (if origin.is_some() { "Send back…" } else { "Send again…" })
+            (if origin.is_some() { "Redrive…" } else { "Send again…" })
         }
     };
 
@@ -92,7 +92,7 @@ pub(super) async fn show(
     };
 
     let actions = html! {
-        a.button href=(browser::address(name, Some(record.offset))) { "Read on from here" }
+        a.button href=(browser::address(name, Some(record.offset))) { "Browse from here" }
         (send)
         a.button.changes href=(path(&["topics", topic, "produce"])) { "Produce record" }
     };
@@ -155,10 +155,10 @@ pub(super) fn uncommitted_notice(state: Option<Uncommitted>) -> Markup {
         @match state {
             None => {}
             Some(Uncommitted::Aborted) => p.notice.bad {
-                strong { "Aborted." } " This record's transaction was aborted, so consumers with read_committed never get it."
+                strong { "Aborted." } " This record's transaction was aborted, so consumers with read_committed never receive it."
             },
             Some(Uncommitted::Undecided) => p.notice.warning {
-                strong { "Not committed yet." } " This record lies in or behind an open transaction, and may still be aborted."
+                strong { "Not committed yet." } " This record is in or after an open transaction, and may still be aborted."
             },
         }
     }
@@ -253,7 +253,7 @@ async fn part(
                 p.notice.warning { "Not decoded: " (reason) "." }
             }
             @if is_cut {
-                p.notice.warning { "Only the beginning is shown." @if mask.is_empty() { " The download has all bytes." } }
+                p.notice.warning { "Only the beginning is shown." @if mask.is_empty() { " The download contains the full content." } }
             }
             // Browsers drop the first line break of a `pre`, so one is added.
             pre.card { "\n" (shown) }

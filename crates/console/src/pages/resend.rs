@@ -56,7 +56,7 @@ pub(super) async fn show(
     let index = batch.partition().partition;
     let origin = dead_letters::origin(&record);
     let title = if origin.is_some() {
-        "Send a dead letter back"
+        "Redrive a dead-letter record"
     } else {
         "Send a record again"
     };
@@ -91,10 +91,11 @@ pub(super) async fn show(
         form.card.padded.stack.narrow method="post" {
             p {
                 "This writes a new record with the same key" @if editor.is_none() { ", value" } " and headers, "
-                "and with the time of now. All consumers of the topic will get it, and the old record stays."
+                "and the current time as its timestamp. All consumers of the topic will receive it. The old record \
+                 is kept."
             }
             @if origin.is_some() {
-                p { "In the topic that it came from it gets its old partition, and loses the headers of the error." }
+                p { "In its original topic, it is written to its original partition, without the error headers." }
             }
             label { "Topic" input name="topic" value=(target) autocomplete="off" spellcheck="false"; }
             (form::hidden("timestamp", &record.timestamp.to_string()))
@@ -122,12 +123,12 @@ pub(super) async fn send(
     // The form has the timestamp of the record that the visitor saw.
     if fields.number("timestamp")? != Some(record.timestamp) {
         return Err(Problem::invalid(
-            "Another record has this offset now. Look at it before you send it.",
+            "A different record now has this offset. Review it before you send it.",
         ));
     }
     if !fields.has(ANYWAY) && uncommitted(visit, &batch, record.offset).await?.is_some() {
         return Err(Problem::invalid(
-            "The record is not committed, and its copy would be. Nothing was sent.",
+            "The record is not committed, and resending it would create a committed copy. Nothing was sent.",
         ));
     }
 
@@ -147,8 +148,9 @@ pub(super) async fn send(
     let delivered = sender
         .send(batch.partition().partition, &record, &target, value)
         .await?;
-    let delivered = delivered
-        .ok_or_else(|| Problem::invalid("The letter was sent back already. Nothing was sent."))?;
+    let delivered = delivered.ok_or_else(|| {
+        Problem::invalid("The record has already been redriven. Nothing was sent.")
+    })?;
     Ok(produce::address_of_written(visit, &target.name, delivered).await)
 }
 
@@ -284,7 +286,7 @@ impl<'v> Sender<'v> {
             .map_err(|problem: Problem| match problem.status.as_u16() {
                 // A broker that validates records may quote the field that it refuses.
                 400 if !mask.is_empty() => {
-                    Problem::invalid("The topic refused the record. The reason is masked too.")
+                    Problem::invalid("The broker rejected the record. The reason is masked too.")
                 }
                 _ => problem.needing(&[Need::topic(AclOperation::Write, copy.topic)]),
             })
@@ -353,5 +355,5 @@ async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Mark
 }
 
 fn masked_edit() -> Problem {
-    Problem::forbidden("The record is masked for you, so it can only be sent as it is.")
+    Problem::forbidden("The record is masked for you, so it can only be sent unchanged.")
 }

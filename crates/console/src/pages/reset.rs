@@ -189,8 +189,8 @@ fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
     html! {
         @if clamped > 0 {
             p.notice.warning {
-                "The target is outside of the log in " (plural(clamped, "partition"))
-                ". The nearest offset is used there."
+                "The target is out of range in " (plural(clamped, "partition"))
+                ". The nearest valid offset is used instead."
             }
         }
         (Paged::new(visit, plan).table(columns, html! {}, |reset| {

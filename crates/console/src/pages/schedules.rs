@@ -39,7 +39,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
     let nothing = empty(
         "No inboxes",
-        html! { "Make one with " code { "klamm schedule create TOPIC" } "." },
+        html! { "Create one with " code { "klamm schedule create TOPIC" } "." },
     );
     let columns = [
         Long("Inbox"),
@@ -98,8 +98,8 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
         .unwrap_or_else(|problem| alert(&problem));
     let filter = html! {
         form.row role="search" {
-            (form::input(&visit.fields, "key", "Key", "Exactly this key"))
-            (form::input(&visit.fields, "id", "Id", "Exactly this id"))
+            (form::input(&visit.fields, "key", "Key", "Exact key"))
+            (form::input(&visit.fields, "id", "Id", "Exact id"))
             button { "Apply" }
         }
     };
@@ -209,7 +209,7 @@ pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
         .await?
         .contains(&inbox)
     {
-        return Err(Problem::missing("That topic is no inbox."));
+        return Err(Problem::missing("That topic is not a scheduler inbox."));
     }
 
     let position: schedules::Position = visit

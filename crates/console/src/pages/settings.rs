@@ -67,7 +67,7 @@ pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Mark
         })
         .or(html! {});
     Ok(
-        html! { div.stack { (form::filter(&visit.fields, "Part of a setting's name", html! {})) (table) } },
+        html! { div.stack { (form::filter(&visit.fields, "Filter by setting name", html! {})) (table) } },
     )
 }
 
@@ -122,7 +122,7 @@ fn source_name(entry: &ConfigEntry) -> (Option<Tone>, &'static str) {
         ConfigSource::DynamicTopic => (Some(Tone::Good), "This topic"),
         ConfigSource::DynamicBroker => (Some(Tone::Plain), "Broker"),
         ConfigSource::DynamicDefaultBroker => (Some(Tone::Plain), "Cluster"),
-        ConfigSource::StaticBroker => (Some(Tone::Plain), "Broker's file"),
+        ConfigSource::StaticBroker => (Some(Tone::Plain), "Broker config file"),
         _ => (None, "Default"),
     }
 }

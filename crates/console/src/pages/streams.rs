@@ -38,7 +38,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .column(Number("Lag"), |group| groups::lag(visit, &sample, &group.id))
         .by("lag", |group| sample.lag(&group.id))
         .or(empty("No Streams applications yet", advice));
-    let filter = form::filter(&visit.fields, "Part of an application id", html! {});
+    let filter = form::filter(&visit.fields, "Filter by application id", html! {});
     Ok(Page::new(
         "Streams applications",
         html! { (filter) (live("streams", table)) },
@@ -59,7 +59,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let nothing = empty("No threads", "The application is not running.");
     let topology = html! {
         (diagram(id, &application, &sample).draw())
-        p.muted { "Applications do not tell the brokers their output topics, so these are not drawn." }
+        p.muted { "Output topics are not shown, because applications do not report them to the brokers." }
     };
     let content = html! {
         (facts(&[

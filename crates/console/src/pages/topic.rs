@@ -25,7 +25,7 @@ const TABS: [(&str, &str); 6] = [
     ("", "Records"),
     ("dead-letters", "Dead letters"),
     ("partitions", "Partitions"),
-    ("readers", "Readers"),
+    ("readers", "Consumers"),
     ("table", "Table"),
     ("settings", "Settings"),
 ];
@@ -117,7 +117,7 @@ pub(super) async fn add_partitions(visit: &Visit, name: &str) -> Result<String> 
     let total = visit
         .fields
         .number("total")?
-        .ok_or_else(|| Problem::invalid("Fill in the new total."))?;
+        .ok_or_else(|| Problem::invalid("Enter the new partition count."))?;
     visit.record("total", total);
 
     let wanted = [(
@@ -214,10 +214,10 @@ fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
     // The count includes the groups that were not sampled. It is `None` until they could be listed.
     let nothing = match sample.group_count {
         Some(_) => empty(
-            "No readers found",
-            "A group appears here once it has committed offsets of this topic.",
+            "No consumer groups found",
+            "A group appears here once it has committed offsets for this topic.",
         ),
-        None => empty("The readers are not known yet", COLLECTING),
+        None => empty("The consumer groups are not known yet", COLLECTING),
     };
 
     let table = Listing::new(visit, &readers)
@@ -230,7 +230,7 @@ fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
         @if let Some(all) = sample.group_count.filter(|all| *all > sample.groups.len()) {
             p.notice.warning {
                 "Only " (count(sample.groups.len())) " of " (count(all))
-                " groups were sampled. The topic may have more readers."
+                " groups were sampled. The topic may have more consumers."
             }
         }
         (table)

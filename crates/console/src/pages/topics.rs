@@ -19,7 +19,7 @@ use crate::visit::Visit;
 const EXAMPLE: &str = "retention.ms=7d\ncleanup.policy=compact";
 const KINDS: [(&str, &str); 3] = [
     ("", "Regular"),
-    ("all", "Also internal"),
+    ("all", "Include internal"),
     ("unhealthy", "Unhealthy"),
 ];
 
@@ -101,9 +101,9 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
     let choices = form::select(fields, "show", "Show", KINDS);
     let body = html! {
-        (form::filter(fields, "Part of a name", choices))
+        (form::filter(fields, "Filter by name", choices))
         (live("topics", table))
-        p.muted { "Records are counted by their offsets, so a topic with transactions or compaction holds fewer." }
+        p.muted { "Record counts are derived from offsets, so they can be too high for transactional or compacted topics." }
     };
     Ok(Page::new("Topics", body)
         .actions(html! { a.button.primary.changes href="/new-topic" { "Create topic" } }))
@@ -118,7 +118,7 @@ pub(super) fn form(visit: &Visit) -> Page {
                 (form::input(fields, "partitions", "Partitions", "The cluster's default"))
                 (form::input(fields, "replicas", "Replicas", "The cluster's default"))
             }
-            (form::area(fields, "settings", "Settings, one on each line", EXAMPLE, 4))
+            (form::area(fields, "settings", "Settings, one per line", EXAMPLE, 4))
             div.actions { button.primary { "Create topic" } a.button href="/topics" { "Cancel" } }
         }
     };
@@ -188,6 +188,6 @@ pub(super) fn replication_factor(topic: &Topic) -> usize {
 pub(super) fn none_yet() -> Markup {
     empty(
         "No topics yet",
-        html! { "The cluster has none that you may see. " a.changes href="/new-topic" { "Create one" } },
+        html! { "The cluster has no topics that you can access. " a.changes href="/new-topic" { "Create one" } },
     )
 }

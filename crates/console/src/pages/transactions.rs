@@ -38,7 +38,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .by("producer", |listed| listed.producer_id)
         .minor()
         .or(empty("No transactions yet", "Producers with a transactional.id appear here."));
-    let filter = form::filter(&visit.fields, "Part of a transactional id", html! {});
+    let filter = form::filter(&visit.fields, "Filter by transactional id", html! {});
     Ok(Page::new(
         "Transactions",
         html! { (filter) (live("transactions", table)) },
@@ -126,7 +126,7 @@ pub(super) async fn abort(visit: &Visit, id: &str) -> Result<String> {
     let current = visit.cluster.admin.describe_transaction(id).await?;
     if current.state != OPEN || current.start_ms != visit.fields.number("began")? {
         return Err(Problem::invalid(
-            "That transaction has ended meanwhile, so the producer was not fenced.",
+            "That transaction has already ended, so the producer was not fenced.",
         ));
     }
     visit.cluster.admin.fence_producer(id).await?;

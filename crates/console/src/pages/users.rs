@@ -32,7 +32,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
     let nothing = empty(
         "No SCRAM users yet",
-        "Users of PLAIN, OAuth, Kerberos and certificates are kept outside the cluster.",
+        "PLAIN, OAuth, Kerberos and certificate users are managed outside the cluster.",
     );
     let table = Listing::new(visit, &rows)
         .column(Long("User"), |(_, (name, _))| text::name(name))
@@ -56,7 +56,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .column(Action, |(number, (name, credential))| {
             let mechanism = credential.mechanism.mechanism_name();
             let question =
-                format!("Delete the {mechanism} password of {name}? The user's ACLs stay.");
+                format!("Delete the {mechanism} password of {name}? The user's ACLs are kept.");
             // Browsers rewrite line breaks in plain fields, and the name has to come back exactly.
             let fields = form::exact("delete", &[("user", name), ("mechanism", mechanism)]);
             form::confirm(&format!("delete-{number}"), "Delete", &question, fields)
@@ -64,7 +64,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .or(nothing);
     Ok(Page::new(
         "Users",
-        html! { (addition(&visit.fields)) (form::filter(&visit.fields, "Part of a name", html! {})) (table) },
+        html! { (addition(&visit.fields)) (form::filter(&visit.fields, "Filter by name", html! {})) (table) },
     ))
 }
 

@@ -64,7 +64,7 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
             return Ok(None);
         }
         let (export, piece) = export.next(&line.visit).await.map_err(|problem| {
-            tracing::warn!("the console broke an export off: {}", problem.text);
+            tracing::warn!("the console aborted an export: {}", problem.text);
             std::io::Error::other(problem.text)
         })?;
         line.records = export.written;
@@ -101,7 +101,7 @@ impl Export {
         let query = Query::new(visit, &*visit.cluster.topic(topic).await?).await?;
         if let Some(warning) = query.warnings.first() {
             return Err(Problem::invalid(format!(
-                "The export would not be complete. {warning}"
+                "The export would be incomplete. {warning}"
             )));
         }
 
@@ -109,7 +109,8 @@ impl Export {
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
         if total as usize > query.read_max {
             return Err(Problem::invalid(format!(
-                "The export would read {} records, and the search allows {}. Allow more, or begin later.",
+                "The export would read {} records, but the search limit is {}. Raise “Read at most”, or start at a \
+                 later position.",
                 count(total),
                 count(query.read_max)
             )));
@@ -206,7 +207,7 @@ impl Export {
             {
                 let place = format!("partition {}, offset {}", seen.partition, seen.offset);
                 return Err(Problem::invalid(format!(
-                    "The export would not be complete: at {place}, {gap}."
+                    "The export would be incomplete: at {place}, {gap}."
                 )));
             }
             if !is_match {

@@ -88,8 +88,11 @@ impl Picker {
             self.last_stable_offsets.extend(found);
         }
 
-        let unknown =
-            || Problem::unavailable(format!("The leader of {name} does not name its end."));
+        let unknown = || {
+            Problem::unavailable(format!(
+                "The leader of {name} did not return its end offset."
+            ))
+        };
         self.last_stable_offsets
             .get(name)
             .copied()
@@ -125,7 +128,7 @@ pub(crate) async fn uncommitted(
 pub(super) fn require_committed(visit: &Visit) -> Result<()> {
     if visit.fields.has("uncommitted") {
         Err(Problem::invalid(
-            "Exports and the live tail have only committed records. Untick “Also aborted and open”.",
+            "Exports and the live tail include only committed records. Turn off “Include uncommitted”.",
         ))
     } else {
         Ok(())

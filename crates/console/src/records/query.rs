@@ -242,18 +242,18 @@ impl Query {
         // Masks need the tags of a schema's fields. A record whose tags could not be fetched is hidden whole.
         let unmarked = self.reader.schemas.failure.take();
         self.warnings.extend(
-            unmarked.map(|reason| format!("Some records are masked whole, since {reason}.")),
+            unmarked.map(|reason| format!("Some records are fully masked, because {reason}.")),
         );
         // A scheduler's inbox has the masks of the topic that it delivers to, and dead letters those of the topic
         // that they come from. If that topic is unknown, it could be any.
         if self.reader.sight.lacks_target() {
-            let reason = "No scheduler has read this inbox yet, or you may not read its totals";
+            let reason = "No scheduler has read this inbox yet, or you are not authorized to read its totals";
             self.warnings.push(format!(
-                "{reason}. So its target is unknown, and all masks apply."
+                "{reason}. Its target topic is therefore unknown, and all masks apply."
             ));
         }
         if self.reader.sight.is_guessing() {
-            let reason = "Connect does not say which topics hold dead letters";
+            let reason = "Connect did not report its dead-letter topics";
             self.warnings
                 .push(format!("{reason}, so all masks apply to all topics."));
         }
@@ -268,7 +268,7 @@ pub(crate) fn columns(fields: &Fields) -> Result<Vec<Path>> {
             "Choose at most {COLUMNS_MAX} columns."
         ))),
         Err(error) => Err(Problem::invalid(format!(
-            "The columns are not understood {error}."
+            "The column list is invalid {error}."
         ))),
     }
 }
@@ -314,7 +314,7 @@ pub(crate) fn partitions(topic: &Topic, list: &str) -> Result<Vec<TopicPartition
         .filter(|ranges| ranges.len() <= SEARCH_PARTITIONS_MAX)
         .ok_or_else(|| {
             Problem::invalid(format!(
-                "{} has the partitions 0 to {last}. Name them like this: 0, 4-7.",
+                "{} has partitions 0 to {last}. Specify them like this: 0, 4-7.",
                 topic.name
             ))
         })?;
@@ -348,6 +348,5 @@ pub(super) fn read_cursor(topic: &str, cursor: &str) -> Result<Offsets> {
         ))
     };
     let positions: Option<_> = cursor.split_terminator('.').map(position).collect();
-    positions
-        .ok_or_else(|| Problem::invalid("The position in this address is damaged. Search again."))
+    positions.ok_or_else(|| Problem::invalid("The position in this URL is invalid. Search again."))
 }

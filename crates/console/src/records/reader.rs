@@ -18,7 +18,7 @@ use crate::problem::Result;
 use crate::visit::Visit;
 
 const NO_REGISTRY: &str =
-    "the console knows no schema registry (--registry, klamm.console.registry.url)";
+    "the console has no schema registry configured (--registry, klamm.console.registry.url)";
 
 /// Reads the records of one topic for one visitor.
 pub(crate) struct Reader {

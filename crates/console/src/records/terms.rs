@@ -28,9 +28,10 @@ impl<'f> Terms<'f> {
         let line = fields.get("find").trim();
         if line.is_empty() {
             let condition = Some(fields.get("filter")).filter(|text| !text.trim().is_empty());
-            terms.filter = condition.map(parse).transpose().map_err(|error| {
-                Problem::invalid(format!("The condition is not understood {error}."))
-            })?;
+            terms.filter = condition
+                .map(parse)
+                .transpose()
+                .map_err(|error| Problem::invalid(format!("The condition is invalid {error}.")))?;
         } else if let Some(text) = unquoted(line) {
             terms.texts.push(text);
         } else {
@@ -43,7 +44,7 @@ impl<'f> Terms<'f> {
                 Err(error) => {
                     terms.texts.push(line);
                     terms.doubt = seems_a_condition(line).then(|| {
-                        format!("This was searched as text. As a condition it is not understood {error}.")
+                        format!("This was searched as text. As a condition, it is invalid {error}.")
                     });
                 }
             }

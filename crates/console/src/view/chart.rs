@@ -51,8 +51,8 @@ pub(crate) fn chart(
                     }
                 }
                 div.times { (clock_stamp(span.start)) span { (clock_stamp(span.end)) " " span.zone { "UTC" } } }
-                @if !past.is_empty() { small { "Dashed: from the timestamps of the stored records" } }
-                @if is_partial { small { "Some points lack partitions, and may be too low." } }
+                @if !past.is_empty() { small { "Dashed: derived from the timestamps of stored records" } }
+                @if is_partial { small { "Some points are missing data for some partitions, and may be too low." } }
             } @else {
                 p { (absent) }
             }

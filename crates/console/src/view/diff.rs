@@ -24,7 +24,7 @@ pub(crate) fn diff(old: &str, new: &str) -> Markup {
     };
     let shown: Vec<_> = (0..lines.len()).filter(is_near_change).collect();
     let Some(last) = shown.last() else {
-        return html! { p.notice.plain { "The texts are the same." } };
+        return html! { p.notice.plain { "There are no differences." } };
     };
 
     let gap = |count: usize| html! { @if count > 0 { span.skipped { (plural(count, "unchanged line")) } } };

@@ -54,7 +54,7 @@ pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Marku
 
     html! {
         div.card.map {
-            h2 { "Writers" } span {} h2 { "Topics" } span {} h2 { "Readers" }
+            h2 { "Producers" } span {} h2 { "Topics" } span {} h2 { "Consumers" }
             (column(&places[0])) (lines(&places[0], true)) (column(&middle)) (lines(&places[1], false)) (column(&places[1]))
         }
     }

@@ -111,7 +111,7 @@ const TABS: &[&[(&str, &str)]] = &[
         ("quotas", "Quotas"),
         ("cost", "Cost"),
     ],
-    &[("balance", "Plan"), ("moves", "Moves under way")],
+    &[("balance", "Plan"), ("moves", "Reassignments")],
     &[
         ("mirrors", "Mirrors"),
         ("tiers", "Tiers"),
@@ -125,7 +125,7 @@ const CONFIRMATIONS: &[(&str, &str)] = &[
     ("saved", "The change was saved."),
     ("deleted", "It was deleted."),
     ("produced", "The record was written."),
-    ("sent", "The letters were sent back."),
+    ("sent", "The dead-letter records were redriven."),
     ("registered", "The schema is registered."),
     ("reset", "The offsets were reset."),
     (
@@ -196,7 +196,7 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
                 @if let Some(problem) = &page.problem {
                     (alert(problem))
                     @if problem.status == StatusCode::FORBIDDEN && first != "my-access" {
-                        p.muted { a href="/my-access" { "My access" } " lists the rights that you have." }
+                        p.muted { a href="/my-access" { "My access" } " lists your permissions." }
                     }
                 } @else if let Some((_, text)) = done {
                     p.notice.good role="status" { (text) }
@@ -271,7 +271,7 @@ fn identity(visit: &Visit) -> Markup {
         div.identity {
             @if let Some((host, port)) = visit.cluster.client.bootstrap_servers.first() { span { (host) ":" (port) } }
             @if visit.console.config.is_read_only { span { "Read-only" } }
-            button #zone.small type="button" title="Show times in UTC or in your own zone" hidden {}
+            button #zone.small type="button" title="Show times in UTC or in your local time zone" hidden {}
             @if let Some(user) = &visit.user.name {
                 form method="post" action="/logout" { strong { (user) } button.small { "Log out" } }
             }

@@ -72,7 +72,7 @@ pub(crate) fn parse(text: &str) -> Result<i64> {
         .filter(|time_ms| *time_ms >= 0)
         .ok_or_else(|| {
             Problem::invalid(format!(
-                "“{text}” is no time. Write 2025-01-31 14:00 (UTC), or an age such as 15m."
+                "“{text}” is not a valid time. Enter 2025-01-31 14:00 (UTC), or an age such as 15m."
             ))
         })
 }

@@ -140,7 +140,7 @@ impl From<Spent> for Problem {
     fn from(spent: Spent) -> Self {
         Self::new(
             StatusCode::TOO_MANY_REQUESTS,
-            format!("{spent}. Try again when one has ended."),
+            format!("{spent}. Try again after one has finished."),
         )
     }
 }

@@ -325,7 +325,9 @@ impl Sessions {
         mechanism: &str,
     ) -> Result<Token> {
         if name.is_empty() || password.is_empty() || !self.mechanisms.contains(&mechanism) {
-            return Err(Problem::invalid("Fill in user, password and mechanism."));
+            return Err(Problem::invalid(
+                "Enter a user, a password and a mechanism.",
+            ));
         }
 
         let client = self.client_of(name, password, mechanism);
@@ -334,7 +336,7 @@ impl Sessions {
             return Err(refuse(
                 name,
                 &reason.to_string(),
-                "The cluster refused the login. Check user, password and mechanism.",
+                "The cluster rejected the login. Check user, password and mechanism.",
             )
             .await);
         }
@@ -491,7 +493,7 @@ impl Session {
 /// Logs the cluster's reason, and returns the advice for the visitor after a pause that slows guessing down.
 async fn refuse(name: &str, reason: &str, advice: &str) -> Problem {
     tracing::warn!(
-        "the console's login of {:?} failed: {reason}",
+        "console login failed for {:?}: {reason}",
         crate::text::cut(name, 100)
     );
     tokio::time::sleep(REFUSED_LOGIN_PAUSE).await;
@@ -500,7 +502,7 @@ async fn refuse(name: &str, reason: &str, advice: &str) -> Problem {
 
 pub(crate) fn random() -> Result<Token> {
     let bytes = generate(&SystemRandom::new())
-        .map_err(|_| Problem::unavailable("The system gave no random bytes."));
+        .map_err(|_| Problem::unavailable("The system's random number generator failed."));
     Ok(Token::from_ne_bytes(bytes?.expose()))
 }
 

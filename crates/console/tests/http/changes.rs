@@ -102,11 +102,11 @@ async fn a_reset_commits_the_previewed_offsets() {
     visitor
         .get("/groups/~../reset?to=offset&at=7")
         .await
-        .lacks("outside of the log");
+        .lacks("out of range");
     visitor
         .get("/groups/~../reset?to=shift&at=-9")
         .await
-        .has("outside of the log in 1 partition")
+        .has("out of range in 1 partition")
         .has("(not -4)");
     let refused = visitor
         .get("/groups/~../reset?to=shift&at=-2&topic=t")

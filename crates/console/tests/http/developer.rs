@@ -164,7 +164,7 @@ async fn an_incomplete_dead_letter_is_never_redriven() {
         .get(list)
         .await
         .has("Incomplete")
-        .has("Send all 1 back");
+        .has("Redrive all 1<");
     visitor
         .get("/topics/t/export.jsonl")
         .await
@@ -188,7 +188,7 @@ async fn dead_letters_go_back_once_in_bulk_or_edited_and_another_console_knows()
         .await
         .is(200)
         .has("It failed: no JSON")
-        .has("Send all 4 back")
+        .has("Redrive all 4<")
         .lacks("Sent ");
 
     for _ in 0..2 {
@@ -219,7 +219,7 @@ async fn dead_letters_go_back_once_in_bulk_or_edited_and_another_console_knows()
         .post(send, &edited)
         .await
         .is(400)
-        .has("sent back already")
+        .has("already been redriven")
         .has("Send it anyway");
     let copies = visitor
         .get("/topics/t/export.jsonl")
@@ -232,12 +232,12 @@ async fn dead_letters_go_back_once_in_bulk_or_edited_and_another_console_knows()
     for console in [visitor, &other] {
         let mut page = console.get(list).await;
         for _ in 0..30 {
-            if page.html.contains("may lack its mark") {
+            if page.html.contains("may not be marked as sent") {
                 page = console.get(list).await;
             }
         }
         assert_eq!(
-            page.has("Send all 1 back")
+            page.has("Redrive all 1<")
                 .find(r#"/topics/t/records/2/(\d)"><span"#),
             ["2", "1", "0"]
         );
@@ -298,7 +298,7 @@ async fn a_masked_letter_goes_back_whole_and_cannot_be_edited() {
     ann.post(send, &edited)
         .await
         .is(403)
-        .has("only be sent as it is")
+        .has("only be sent unchanged")
         .lacks("SECRET");
     ann.post(list, &[("letters", "0.0.5")]).await.is(303);
     ann.get("/topics/customers")
@@ -378,11 +378,11 @@ async fn a_condition_on_a_field_that_no_record_has_says_so() {
     site.visitor
         .get("/topics/t?filter=orderId=7")
         .await
-        .has("orderId is not in the one record")
+        .has("orderId was not found in the only record")
         .has("Did you mean order_id?");
     site.visitor
         .get("/topics/t?filter=order_id=8")
         .await
-        .has("No record matches")
+        .has("No matching records")
         .lacks("The field");
 }

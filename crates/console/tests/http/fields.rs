@@ -223,7 +223,7 @@ async fn a_record_is_sent_again_exactly_and_a_dead_letter_goes_back() {
         .get("/topics/dead/records/0/0")
         .await
         .has("/topics/t/records/2/7")
-        .has("Send back");
+        .has("Redrive");
     let send = "/topics/dead/records/0/0/send";
     visitor
         .get(&format!("{send}?topic=other"))
@@ -233,7 +233,7 @@ async fn a_record_is_sent_again_exactly_and_a_dead_letter_goes_back() {
         .post(send, &[("topic", "t"), ("timestamp", "6")])
         .await
         .is(400)
-        .has("Another record");
+        .has("A different record");
     visitor
         .post(send, &[("topic", "absent"), ("timestamp", "5")])
         .await

@@ -154,7 +154,7 @@ async fn no_address_gives_masked_data_away() {
             ann.get(&format!("/topics/{topic}?{search}"))
                 .await
                 .is(200)
-                .has("No record matches");
+                .has("No matching records");
             assert_eq!(
                 ann.get(&format!("/topics/{topic}/export.jsonl?{search}"))
                     .await
@@ -176,7 +176,7 @@ async fn no_address_gives_masked_data_away() {
             .has("is masked for you");
         ann.get(&format!("/topics/dead?{search}"))
             .await
-            .has("No record matches")
+            .has("No matching records")
             .has("are left out");
     }
     let shown =
@@ -392,7 +392,7 @@ async fn masks_follow_records_into_retries_dead_letters_and_inboxes() {
     ann.get("/topics/retried/records/0/0")
         .await
         .has("shop.Failure")
-        .has("Send back");
+        .has("Redrive");
     ann.post(
         "/topics/retried/records/0/0/send",
         &[("topic", "customers"), ("timestamp", "5")],
@@ -415,7 +415,7 @@ async fn masks_follow_records_into_retries_dead_letters_and_inboxes() {
             company.send(topic, "k", JSON, &[]).await;
             ann.get(&format!("/topics/{topic}"))
                 .await
-                .has("its target is unknown")
+                .has("Its target topic is therefore unknown")
                 .lacks("SECRET");
         }
         let totals = serde_json::to_vec(&Totals {
@@ -431,7 +431,7 @@ async fn masks_follow_records_into_retries_dead_letters_and_inboxes() {
                 .get(&format!("/topics/{topic}"))
                 .await
                 .has("Bonn")
-                .lacks("its target is unknown");
+                .lacks("Its target topic is therefore unknown");
             assert_eq!(page.html.contains("SECRET"), target == "open", "{topic}");
         }
     }

@@ -299,7 +299,7 @@ async fn registered_schemas_encode_and_decode() {
     site.visitor
         .get("/topics/t")
         .await
-        .has("knows no schema registry")
+        .has("has no schema registry configured")
         .has("00 00 00 00 02");
 }
 

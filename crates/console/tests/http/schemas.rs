@@ -54,7 +54,7 @@ async fn schemas_are_checked_registered_compared_and_set_with_the_visitors_right
         .has("first version");
     post("/new-schema/check", "orders-value", "{")
         .await
-        .has("would refuse");
+        .has("would reject");
     post("/new-schema", "salaries-value", &first)
         .await
         .is(403)
@@ -62,10 +62,10 @@ async fn schemas_are_checked_registered_compared_and_set_with_the_visitors_right
     post("/new-schema", "orders-value", &first).await.is(303);
     post("/new-schema/check", "orders-value", &first)
         .await
-        .has("registered already");
+        .has("already registered");
     post("/new-schema/check", "orders-value", &breaking)
         .await
-        .has("would refuse")
+        .has("would reject")
         .has("no default value");
     post("/new-schema", "orders-value", &breaking)
         .await

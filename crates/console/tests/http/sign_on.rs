@@ -296,7 +296,7 @@ async fn each_cause_of_a_failed_login_has_its_own_words() {
             json!({"_claim_names": {"groups": "src1"}}),
             "too many groups",
         ),
-        (json!({"exp": 1000}), "has expired already"),
+        (json!({"exp": 1000}), "has already expired"),
     ] {
         stage.provider.lock().access = access;
         browser.log_in().await.is(401).has(words);

@@ -18,13 +18,10 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     let name = text(&connector.config[DEAD_LETTERS]).trim();
     if name.is_empty() {
         let advice = html! {
-            "To keep the records that the sink cannot take, set " code { "errors.tolerance=all" } ", "
+            "To keep records that the sink cannot process, set " code { "errors.tolerance=all" } ", "
             code { (DEAD_LETTERS) } " and " code { (CONTEXT) "=true" } "."
         };
-        return Ok(empty(
-            "This connector has no topic for dead letters",
-            advice,
-        ));
+        return Ok(empty("This connector has no dead-letter topic", advice));
     }
 
     // Connectors may share the topic. A letter without headers could be anybody's.
@@ -45,9 +42,9 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     let search = path(&["topics", name]) + &Fields::default().query_with(&[("filter", &filter)]);
     Ok(html! {
         @if !text(&connector.config[CONTEXT]).trim().eq_ignore_ascii_case("true") {
-            p.notice.warning { "Dead letters name their topic and their error only with " code { (CONTEXT) "=true" } "." }
+            p.notice.warning { "Dead-letter records include their original topic and error only with " code { (CONTEXT) "=true" } "." }
         }
         (list)
-        p.muted { "The letters are in " (link("topics", name)) ". " a href=(search) { "Search and export" } }
+        p.muted { "The dead-letter topic is " (link("topics", name)) ". " a href=(search) { "Search and export" } }
     })
 }

@@ -25,11 +25,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("http-sink", "Sends records to a URL."),
     (
         "http-source",
-        "Polls a URL, and reads the items of its answers.",
+        "Polls a URL, and reads the items in its responses.",
     ),
     (
         "iceberg-sink",
-        "Keeps topics as Apache Iceberg tables, with upserts.",
+        "Writes topics to Apache Iceberg tables, with upserts.",
     ),
     ("mongodb-sink", "Writes records as documents into MongoDB."),
     (
@@ -42,7 +42,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "object-sink",
-        "Writes JSON lines, Avro or Parquet into S3 or a folder.",
+        "Writes JSON lines, Avro or Parquet into S3 or a directory.",
     ),
     (
         "opensearch-sink",
@@ -50,7 +50,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "postgres-source",
-        "Reads the rows of PostgreSQL, and then every change from its log, deletes too.",
+        "Reads the rows of PostgreSQL, and then every change from its log, including deletes.",
     ),
     (
         "redis-sink",
@@ -58,7 +58,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "sql-copy-sink",
-        "Writes the SQL tables of a database's copy. klamm database copy creates it.",
+        "Writes the SQL tables of a database copy. Created by klamm database copy.",
     ),
     (
         "sql-sink",
@@ -66,7 +66,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "sql-source",
-        "Polls PostgreSQL, MySQL, MariaDB or SQLite for new and changed rows. It sees no deletes.",
+        "Polls PostgreSQL, MySQL, MariaDB or SQLite for new and changed rows. It does not detect deletes.",
     ),
     (
         "webhook-source",

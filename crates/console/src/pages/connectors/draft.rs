@@ -138,14 +138,14 @@ impl Draft {
 
         // `pairs` parses the lines `name=value` of a field, and its errors quote the field's name.
         for (name, value) in
-            Fields::of(&[("further settings", &self.further)]).pairs("further settings")?
+            Fields::of(&[("additional settings", &self.further)]).pairs("additional settings")?
         {
             if settings
                 .insert(name.to_owned(), value.to_owned())
                 .is_some_and(|other| !other.is_empty())
             {
                 return Err(Problem::invalid(format!(
-                    "{name} is set twice. Remove it from the further settings."
+                    "{name} is set twice. Remove it from the additional settings."
                 )));
             }
         }

@@ -81,9 +81,9 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
     // A form says which stored settings it began with. A request without the form cannot show that they are
     // current.
     if !draft.is_posted || draft.is_outdated() {
-        let advice = "Open the form again, or saving would undo that change.";
+        let advice = "Reopen the form, because saving would overwrite that change.";
         return Err(Problem::invalid(format!(
-            "Somebody has changed the settings meanwhile. {advice}"
+            "The settings have changed since you opened this form. {advice}"
         )));
     }
 
@@ -95,7 +95,7 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
     visit.record("settings", draft.changed(&settings).join(","));
     if validation["error_count"].as_i64() != Some(0) {
         return Err(Problem::invalid(
-            "Nothing was saved. The form marks the settings that are wrong.",
+            "Nothing was saved. Correct the highlighted settings.",
         ));
     }
 
@@ -248,7 +248,7 @@ fn settings_form(draft: &Draft, fields: &[Field<'_>], verdict: Markup) -> Markup
             (form::hidden("base", &draft.base))
             div #groups.stack { (groups(fields)) }
             label.card.padded {
-                "Further settings, one on each line"
+                "Additional settings, one per line"
                 textarea name="further" rows="2" placeholder="name=value" spellcheck="false" { "\n" (draft.further) }
             }
             div.card.bar {

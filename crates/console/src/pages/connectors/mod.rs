@@ -61,7 +61,7 @@ struct Connector<'a> {
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     if visit.console.connect.is_none() {
         let advice = html! {
-            "Name a worker with " code { "klamm console --connect URL" } " or the setting "
+            "Specify a worker with " code { "klamm console --connect URL" } " or the setting "
             code { "klamm.console.connect.url" } "."
         };
         return Ok(Page::new(
@@ -102,7 +102,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             html! { a.changes href="/new-connector" { "Create one" } },
         ));
 
-    let filter = form::filter(&visit.fields, "Part of a name", html! {});
+    let filter = form::filter(&visit.fields, "Filter by name", html! {});
     let actions = html! { a.button.primary.changes href="/new-connector" { "Create connector" } };
     Ok(Page::new("Connectors", html! { (filter) (live("connectors", table)) }).actions(actions))
 }
@@ -135,8 +135,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         form #control method="post" action=(base) hidden {}
     };
 
-    let question =
-        "Delete this connector? Its offsets stay, so a new one of the same name goes on from them.";
+    let question = "Delete this connector? Its offsets are kept, so a new one with the same name resumes from them.";
     let actions = html! {
         // The dialog posts to the page's own address, and only that of the first tab deletes.
         @if tab.is_empty() && changes.contains(&AclOperation::Delete) {
@@ -298,7 +297,7 @@ impl<'a> Connector<'a> {
             .column(Long("Worker"), |task| text(&task["worker_id"]))
             .or(empty(
                 "No tasks",
-                "The connector is stopped, or has not asked for any.",
+                "The connector is stopped, or has not requested any tasks.",
             ));
 
         // `shown` has the settings with their secrets hidden. A mere reference to a secret is shown as it is
@@ -368,7 +367,7 @@ impl<'a> Connector<'a> {
         let shown = |message: &Value| {
             if !mask.is_empty() {
                 format!(
-                    "{MASKED} The message can quote records whose fields are masked for you. Seeing it takes \
+                    "{MASKED} The message may contain record fields that are masked for you. Viewing it requires \
                      ALTER on the topic name {}{other_way}.",
                     listed(mask.resources())
                 )
@@ -379,7 +378,7 @@ impl<'a> Connector<'a> {
         html! {
             @for part in self.parts().filter(|part| part["trace"].is_string()).take(ERRORS_SHOWN_MAX) {
                 section {
-                    h2 { "Error of " @if part["id"].is_null() { "the connector" } @else { "task " (part["id"]) } }
+                    h2 { "Error in " @if part["id"].is_null() { "the connector" } @else { "task " (part["id"]) } }
                     @if let Some((name, offset)) = self.failed_record(text(&part["trace"])) {
                         p {
                             "It failed on the record at "

@@ -29,7 +29,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     if !connector.is_sink() && connector.are_offsets_masked().await? {
         return Ok(empty(
             MASKED,
-            "A source's offsets can hold values of fields that are masked for you.",
+            "A source's offsets may contain values of fields that are masked for you.",
         ));
     }
 
@@ -38,7 +38,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     all.sort_by_cached_key(|stored| (partition_of(stored), stored["partition"].to_string()));
     let is_stopped = connector.status["connector"]["state"] == "STOPPED";
     let page = Paged::new(connector.visit, &all);
-    let nothing = empty("No offsets", "The connector has committed none.");
+    let nothing = empty("No offsets", "The connector has not committed any offsets.");
     let table = if connector.is_sink() {
         sink_table(connector, &page, nothing, is_stopped).await
     } else {
@@ -62,7 +62,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
             }
         }
     };
-    let question = "Forget all offsets? When it resumes, the connector starts from scratch and may repeat all its data.";
+    let question = "Reset all offsets? When it resumes, the connector starts from scratch and may repeat all its data.";
     // A stopped connector's table has forms, which a live update would replace while they are filled in.
     Ok(if is_stopped {
         html! {
@@ -103,8 +103,8 @@ pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
     let stored = all
         .iter()
         .find(|offset| fingerprint(&offset["partition"]) == visit.fields.get("partition"));
-    let stored =
-        stored.ok_or_else(|| Problem::invalid("The connector has no offset of this partition."))?;
+    let stored = stored
+        .ok_or_else(|| Problem::invalid("The connector has no offset for this partition."))?;
 
     let offset = if connector.is_sink() {
         let offset = visit
@@ -179,7 +179,8 @@ async fn sink_table(
 
 fn editor(stored: &Value, is_offered: bool, field: Markup) -> Markup {
     let id = fingerprint(&stored["partition"]);
-    let question = "The connector will go on from here, and skip or repeat what lies between.";
+    let question =
+        "The connector will resume from this offset, skipping or repeating the records in between.";
     html! {
         @if is_offered { (form::confirm(&format!("edit-{id}"), "Change", question, html! { (form::hidden("partition", &id)) (field) })) }
     }

@@ -49,7 +49,7 @@ const SYSTEMS: [System; 12] = [
         ],
     },
     System {
-        name: "SQLite, and SQL by queries",
+        name: "SQLite and SQL polling",
         usual: &["sql-source", "sql-sink"],
         others: &["JdbcSourceConnector", "JdbcSinkConnector", "sql-copy-sink"],
     },

@@ -41,7 +41,7 @@ pub(super) struct Template {
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     if visit.registry().is_none() {
         let advice = html! {
-            "Name one with " code { "klamm console --registry URL" } " or the setting "
+            "Specify one with " code { "klamm console --registry URL" } " or the setting "
             code { "klamm.console.registry.url" } "."
         };
         return Ok(Page::new(
@@ -93,10 +93,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .first_by("name")
         .or(empty(
             "No schemas yet",
-            "Serializers register theirs with their first record.",
+            "Serializers register their schema when they write their first record.",
         ));
 
-    let body = html! { (form::filter(&visit.fields, "Part of a subject", html! {})) (table) };
+    let body = html! { (form::filter(&visit.fields, "Filter by subject", html! {})) (table) };
     let actions = html! { a.button.primary.changes href="/new-schema" { "Register schema" } };
     Ok(Page::new("Schemas", body).actions(actions))
 }
@@ -217,7 +217,7 @@ impl Registry {
             matches!(*segment, "" | "." | "..") || segment.contains(char::is_control)
         }) {
             return Err(Problem::invalid(
-                "The registry's REST API has no address for this name.",
+                "The registry's REST API cannot represent this name in a URL.",
             ));
         }
         patiently(self.0.request(method, path, query, body))
@@ -244,7 +244,7 @@ impl Registry {
 async fn patiently<T>(call: impl Future<Output = T>) -> Result<T> {
     timeout(CALL_TIMEOUT, call)
         .await
-        .map_err(|_| Problem::unavailable("The schema registry does not answer."))
+        .map_err(|_| Problem::unavailable("The schema registry is not responding."))
 }
 
 fn problem(error: Error) -> Problem {
@@ -256,7 +256,7 @@ fn problem(error: Error) -> Problem {
         401 | 403 => error.into(),
         404 => Problem::missing(message),
         500.. => Problem::unavailable(format!("The schema registry failed: {message}")),
-        _ => Problem::invalid(format!("The registry refused: {message}")),
+        _ => Problem::invalid(format!("The registry rejected the request: {message}")),
     }
 }
 
@@ -265,7 +265,7 @@ fn schema(version: &Value) -> Result<Schema> {
         .is_object()
         .then(|| serde_json::from_value(version.clone()).ok())
         .flatten();
-    schema.ok_or_else(|| Problem::unavailable("The registry's answer is no schema."))
+    schema.ok_or_else(|| Problem::unavailable("The registry's response is not a schema."))
 }
 
 fn format_name(format: &SchemaType) -> &str {

@@ -117,14 +117,14 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
     });
     Ok(html! {
         @if let Some(same) = same {
-            p.notice.plain role="status" { "This schema is registered already: " (version_link(subject, &same["version"])) "." }
+            p.notice.plain role="status" { "This schema is already registered: " (version_link(subject, &same["version"])) "." }
         } @else if !is_compatible {
             div.notice.bad role="status" {
-                strong { "The subject would refuse this schema." }
+                strong { "The registry would reject this schema." }
                 ul { @for reason in reasons.take(PAGE_ROWS) { li { (cut(&readable(reason), REASON_BYTES_MAX)) } } }
             }
         } @else if latest.is_some() {
-            p.notice.good role="status" { strong { "Compatible." } " The subject would take this as a new version." }
+            p.notice.good role="status" { strong { "Compatible." } " This would be registered as a new version of the subject." }
         } @else {
             p.notice.good role="status" { strong { "Valid." } " This would be the first version of a new subject." }
         }
@@ -217,7 +217,7 @@ fn page(fields: &Fields, verdict: Markup) -> Page {
                 (form::select(fields, "format", "Format", FORMATS))
             }
             (form::area(fields, "schema", "Schema", "", 18))
-            (form::area(fields, "references", "References, one on each line", "name=subject:version", 2))
+            (form::area(fields, "references", "References, one per line", "name=subject:version", 2))
             // The Enter key presses the first button, which changes nothing.
             div.actions {
                 button formaction="/new-schema/check" { "Check compatibility" }
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_failed_lookup_does_not_make_a_schema_new() {
-        let outage = Problem::unavailable("The schema registry does not answer.");
+        let outage = Problem::unavailable("The schema registry is not responding.");
         assert!(same_version(Err(outage), true).is_err());
 
         let missing = Problem::missing("Schema not found");

@@ -18,19 +18,19 @@ const SHOWN_VALUE_BYTES_MAX: usize = 4000;
 const LEVELS: [(&str, &str); 7] = [
     (
         "BACKWARD",
-        "A new schema reads the data of the latest one. Update consumers first.",
+        "A new schema can read data written with the latest one. Update consumers first.",
     ),
     (
         "BACKWARD_TRANSITIVE",
-        "A new schema reads the data of all earlier ones.",
+        "A new schema can read data written with all earlier ones.",
     ),
     (
         "FORWARD",
-        "The latest schema reads the data of a new one. Update producers first.",
+        "The latest schema can read data written with a new one. Update producers first.",
     ),
     (
         "FORWARD_TRANSITIVE",
-        "All earlier schemas read the data of a new one.",
+        "All earlier schemas can read data written with a new one.",
     ),
     ("FULL", "Backward and forward, against the latest schema."),
     (
@@ -42,7 +42,7 @@ const LEVELS: [(&str, &str); 7] = [
 /// The mode IMPORT deletes data when it is set, so the console does not offer it.
 const MODES: [(&str, &str); 2] = [
     ("READWRITE", "Schemas can be registered and deleted."),
-    ("READONLY", "Every change is refused."),
+    ("READONLY", "All changes are rejected."),
 ];
 
 pub(crate) async fn show(visit: &Visit) -> Result<Page> {
@@ -71,7 +71,7 @@ pub(super) async fn forms(
         html! {
             div.actions {
                 button.primary.changes name="save" value=(setting) { "Save " (if setting == "mode" { "mode" } else { "compatibility" }) }
-                @if is_own && subject.is_some() { button.changes name="inherit" value=(setting) { "Inherit again" } }
+                @if is_own && subject.is_some() { button.changes name="inherit" value=(setting) { "Revert to inherited" } }
             }
         }
     };
@@ -82,7 +82,7 @@ pub(super) async fn forms(
             (choices("level", &LEVELS, text(&config["compatibilityLevel"])))
             label.check {
                 input type="checkbox" name="normalize" checked[config["normalize"] == true];
-                "Normalize schemas, so that another order or layout makes no new version"
+                "Normalize schemas, so that changes in order or formatting do not create a new version"
             }
             @if !others.is_empty() {
                 (table([Long("Further setting"), Long("Value")], others.iter().map(|(name, value)| {
@@ -97,7 +97,8 @@ pub(super) async fn forms(
             (actions("mode", has_mode))
         }
         @if subject.is_some() {
-            @let question = "Delete all versions? Producers can no longer look them up. Records stay readable by their ids.";
+            @let question = "Delete all versions? Producers can no longer look them up. Existing records remain \
+                 readable by schema id.";
             @let name = html! { (form::hidden("delete", "on")) (form::input(&visit.fields, "name", "Type the subject to confirm", "")) };
             div { (form::confirm("delete", "Delete subject", question, name)) }
         }
@@ -147,7 +148,7 @@ pub(crate) async fn change(visit: &Visit, subject: Option<&str>) -> Result<Strin
                 .await
                 .map(|_| done(&["schemas"], "deleted"));
         }
-        _ => return Err(Problem::invalid("The form names no change.")),
+        _ => return Err(Problem::invalid("The form does not specify a change.")),
     };
     Ok(done(&visit.segments(), "saved"))
 }

@@ -88,7 +88,7 @@ pub(crate) async fn delete_version(visit: &Visit, name: &str) -> Result<String> 
     let registry = Registry::of(visit, AclOperation::Alter).await?;
     let version = visit.fields.number::<u32>("delete")?;
     let version = version
-        .ok_or_else(|| Problem::invalid("Name the version to delete."))?
+        .ok_or_else(|| Problem::invalid("Specify the version to delete."))?
         .to_string();
     visit.record("version", &version);
     registry
@@ -125,7 +125,7 @@ impl Subject<'_> {
         let Some(number) = self.chosen("version")? else {
             return Ok(empty(
                 "All versions are deleted",
-                "Records that name their schemas can still be read.",
+                "Records that use these schemas can still be read.",
             ));
         };
 
@@ -147,7 +147,8 @@ impl Subject<'_> {
         );
 
         let question = format!(
-            "Delete version {number}? Producers can no longer look it up. Its records stay readable by their id."
+            "Delete version {number}? Producers can no longer look it up. Existing records remain readable by schema \
+             id."
         );
         Ok(html! {
             (self.choices(number))
@@ -215,7 +216,7 @@ impl Subject<'_> {
         let Some((from, to)) = self.visit.fields.number("from")?.or(before).zip(to) else {
             return Ok(empty(
                 "Nothing to compare",
-                "A subject has changes from its second version on.",
+                "A comparison requires at least two versions.",
             ));
         };
 

@@ -65,7 +65,7 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
         @if topics.len() > PAGE_ROWS { p.notice.warning { "Only the first " (PAGE_ROWS) " topics are shown." } }
         (section("Schemas that refer to it", if referrers.is_empty() { empty("No schema refers to it", "") } else { table([Long("Schema"), Number("Uses version")], referring) }))
         @if !is_complete {
-            p.notice.warning { "Only the latest " (PAGE_ROWS) " versions and referring schemas were looked at." }
+            p.notice.warning { "Only the latest " (PAGE_ROWS) " versions and referring schemas were checked." }
         }
     })
 }
