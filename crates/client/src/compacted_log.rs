@@ -90,7 +90,7 @@ pub enum CompactedLogError {
     NotCompacted(String),
     /// A batch cannot be decoded.
     #[error(
-        "the batch at offset {offset} of {partition} is damaged, so nothing behind it is read: {reason}"
+        "the batch at offset {offset} of {partition} is damaged, so later records cannot be read: {reason}"
     )]
     #[non_exhaustive]
     Damaged {

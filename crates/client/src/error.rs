@@ -86,7 +86,7 @@ struct AuthenticationFailure {
 
 /// The source of a [`ConnectError::Dial`] of a client whose task is gone.
 #[derive(Debug, thiserror::Error)]
-#[error("the tokio runtime on which this client was created has ended")]
+#[error("the tokio runtime on which this client was created has shut down")]
 struct RuntimeEnded;
 
 impl ConnectError {
@@ -167,7 +167,7 @@ pub enum RequestError {
         after_ms: u64,
     },
     /// Broker and client have no version of this request in common.
-    #[error("{broker} does not support {} in a version this client speaks", api.name())]
+    #[error("{broker} does not support {} in any version that this client supports", api.name())]
     Unsupported {
         /// The broker.
         broker: BrokerName,
@@ -185,7 +185,7 @@ pub enum RequestError {
         source: EncodeError,
     },
     /// The answer is malformed.
-    #[error("{broker} answered {} with something unreadable: {source}", api.name())]
+    #[error("{broker} sent a malformed response to {}: {source}", api.name())]
     Decode {
         /// The broker.
         broker: BrokerName,

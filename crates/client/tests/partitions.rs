@@ -195,7 +195,7 @@ async fn a_partition_that_stands_still_holds_no_other_back_and_is_reported() {
         assert_eq!(record.offset(), offset);
         ack.done();
     }
-    let stalled = format!("{}: offset 0 is not acknowledged", slow.partition());
+    let stalled = format!("{}: offset 0 was not acknowledged", slow.partition());
     assert!(
         soon(partitions.next())
             .await

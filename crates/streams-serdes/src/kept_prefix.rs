@@ -93,7 +93,7 @@ pub(crate) fn is_version_of(
         }) => Ok(false),
         Err(error) => Err(calls::outage(
             &error,
-            &format!("cannot look the stored keys' schema up in subject {subject}"),
+            &format!("cannot look up the stored keys' schema in subject {subject}"),
         )),
     })?;
     Ok(is_version)

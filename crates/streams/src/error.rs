@@ -21,7 +21,7 @@ pub enum TopologyError {
     #[error("topic {0} is read by two streams with different sets of topics")]
     OverlappingTopics(String),
     /// A node names a parent that does not exist or cannot have children.
-    #[error("{child} names {parent} as its parent, which {reason}")]
+    #[error("{child} specifies {parent} as its parent, which {reason}")]
     BadParent {
         /// The node.
         child: String,
@@ -41,10 +41,10 @@ pub enum TopologyError {
     UnknownProcessor(String),
     /// `ensure.explicit.internal.resource.naming` is on, and internal topics or stores have
     /// generated names.
-    #[error("these stores and topics have generated names: {0}; give their operators names")]
+    #[error("these stores and topics have generated names: {0}; name their operators explicitly")]
     GeneratedNames(String),
     /// Topics that are joined must have the same number of partitions.
-    #[error("topics that are joined have different numbers of partitions: {0}")]
+    #[error("joined topics have different partition counts: {0}")]
     NotCopartitioned(String),
     /// `suppress` follows a versioned table.
     #[error("suppress is not supported on versioned tables")]
@@ -97,7 +97,7 @@ pub enum OperatorError {
         store: String,
     },
     /// A query writes to a store, or a processor writes to a global store. Both may only read it.
-    #[error("store {0} can only be read here")]
+    #[error("store {0} is read-only here")]
     ReadOnly(String),
     /// A processor reads a store with other types than it was built with.
     #[error("store {store} does not hold a {wanted}")]
@@ -118,14 +118,14 @@ pub enum OperatorError {
         bytes: usize,
     },
     /// A table's row reached an operator without a key.
-    #[error("{0} got a record without key")]
+    #[error("{0} received a record with a null key")]
     NullKey(String),
     /// A join with a grace period cannot hold a record without a key back.
-    #[error("{0} cannot buffer a record without key")]
+    #[error("{0} cannot buffer a record with a null key")]
     UnbufferedNullKey(String),
     /// A record has no valid timestamp, and the timestamp extractor does not accept that.
     #[error(
-        "record has invalid timestamp {0}; choose another timestamp extractor to skip or mend it"
+        "record has invalid timestamp {0}; choose another timestamp extractor to skip or fix it"
     )]
     InvalidTimestamp(i64),
     /// A record was forwarded to a child that does not exist.
@@ -160,7 +160,7 @@ pub enum TableError {
     Disk(String),
     /// A key of this size does not fit a store on disk.
     #[error(
-        "a key of {0} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory"
+        "a key of {0} bytes exceeds the limit of {KEY_BYTES_MAX} for persistent stores; use an in-memory store"
     )]
     KeyTooLong(usize),
 }

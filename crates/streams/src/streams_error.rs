@@ -30,7 +30,7 @@ pub enum StreamsError {
     #[error("{0}")]
     PartitionCount(String),
     /// The coordinator has not created the internal topics within `task.timeout.ms`.
-    #[error("{0} Check replication.factor and the application's right to create topics")]
+    #[error("{0} Check replication.factor and the application's permission to create topics")]
     InternalTopics(String),
     /// The coordinator does not accept the application as a member.
     #[error("cannot join the streams group: {0}{hint}", hint = join_hint(.0))]
@@ -40,7 +40,9 @@ pub enum StreamsError {
     Fenced,
     /// With exactly-once, the group's offset is below one that this thread has committed.
     #[error(
-        "this thread has committed offset {committed} of {partition}, and the group now has {found:?}: the brokers have lost the commit, or the offsets were reset. Going on would process records twice; start the instance again to accept that"
+        "this thread has committed offset {committed} of {partition}, and the group now has {found:?}: the brokers \
+         have lost the commit, or the offsets were reset. Continuing would process records twice; restart the \
+         instance to accept that"
     )]
     #[non_exhaustive]
     OffsetLost {
@@ -53,7 +55,8 @@ pub enum StreamsError {
     },
     /// A topic that a store is restored from was deleted and created again.
     #[error(
-        "topic {topic} was deleted and created again, so its store has rows that the topic lacks; start the instance again to go on with only the new topic's rows"
+        "topic {topic} was deleted and created again, so its store has rows that the topic lacks; restart the \
+         instance to continue with only the new topic's rows"
     )]
     #[non_exhaustive]
     StoreTopicReplaced {
@@ -116,7 +119,7 @@ pub enum StreamsError {
     Thread(std::io::Error),
     /// The brokers did not answer while the application was closing.
     #[error(
-        "closed after {0:?} without a last commit; the next start repeats the uncommitted work"
+        "closed after {0:?} without a final commit; uncommitted work is repeated after a restart"
     )]
     CloseTimedOut(Duration),
     /// A processor panicked.

@@ -273,7 +273,7 @@ async fn a_call_that_times_out_fails_with_its_own_record() -> Outcome {
         Err(error) => error.to_string(),
     };
     assert!(
-        error.ends_with("at record in-0@1: the call has not ended within 50ms"),
+        error.ends_with("at record in-0@1: the call did not complete within 50ms"),
         "{error}"
     );
     Ok(())

@@ -211,7 +211,7 @@ async fn a_change_to_one_variant_of_a_key_is_rejected_until_it_is_accepted_once(
         }
         site.start(old(), &settings).await?.close().await?;
 
-        assert_rejected(&site, new(), "did fit the previous version").await?;
+        assert_rejected(&site, new(), "was valid for the previous version").await?;
         assert_eq!(run(&site, old(), &settings, "ada").await?, "2");
 
         assert_eq!(run(&site, new(), &[ALLOWED], "").await?, "3");

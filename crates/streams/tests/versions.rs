@@ -296,7 +296,7 @@ async fn shifted_stores_of_one_input_roll_out_only_if_their_outputs_tell_them_ap
     }
 
     let reason = refusal(&site, version(false, ["b", "a"])).await?;
-    assert!(reason.contains("they have changed places"), "{reason}");
+    assert!(reason.contains("the two have swapped names"), "{reason}");
 
     Ok(site
         .start(version(true, ["a", "b"]), &[])

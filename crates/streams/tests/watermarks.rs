@@ -830,5 +830,5 @@ fn a_late_stream_before_an_operator_without_windows_is_refused() {
         .on_late(|late| late.to("late"));
     orders.group_by_key().count("counts");
     let error = builder.build().unwrap_err().to_string();
-    assert!(error.contains("on_late must stand right before"), "{error}");
+    assert!(error.contains("on_late must directly precede"), "{error}");
 }

@@ -38,7 +38,7 @@ impl Admin {
         let identity = MemberIdentity {
             member_id: member.id.as_str().into(),
             group_instance_id: member.instance_id.as_deref().map(Into::into),
-            reason: Some("an administrator removes it".into()),
+            reason: Some("removed by an administrator".into()),
         };
         let request = LeaveGroupRequest {
             group_id: group.into(),

@@ -154,7 +154,7 @@ fn refuse_omitted<T>(asked: Vec<TopicPartition>, outcomes: &mut Outcomes<TopicPa
     for partition in omitted {
         let refusal = Refusal {
             code: ErrorCode::UNKNOWN_SERVER_ERROR,
-            message: Some("the leader's answer lacks this partition".to_owned()),
+            message: Some("the leader's response does not include this partition".to_owned()),
         };
         outcomes.push((partition, Err(refusal)));
     }

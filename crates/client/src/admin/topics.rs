@@ -83,7 +83,7 @@ pub async fn try_creation(
     let Some(result) = response.topics.pop() else {
         return Ok(Err(Refusal {
             code: ErrorCode::UNKNOWN_SERVER_ERROR,
-            message: Some("the response lacks the topic".to_owned()),
+            message: Some("the response does not include the topic".to_owned()),
         }));
     };
     let configs = result.configs.into_iter().flatten();

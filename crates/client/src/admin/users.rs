@@ -148,7 +148,7 @@ fn upsertion(
     let mut salt = vec![0; SALT_BYTES];
     SystemRandom::new()
         .fill(&mut salt)
-        .map_err(|_| "the system has no random numbers for a salt")?;
+        .map_err(|_| "the system's random number generator failed to produce a salt")?;
     let salted = salted_password(info.mechanism, password, &salt, iterations)
         .map_err(|error| error.to_string())?;
 

@@ -314,7 +314,7 @@ impl ConsumerConfig {
             return Err(ConfigError::Conflict {
                 name: "heartbeat.interval.ms",
                 other: "session.timeout.ms",
-                reason: "a heartbeat must come before the session ends",
+                reason: "the heartbeat interval must be shorter than the session timeout",
             });
         }
         Ok(())

@@ -46,7 +46,7 @@ pub enum ConfigError {
         name: &'static str,
     },
     /// Two settings exclude each other.
-    #[error("setting `{name}` does not go with `{other}`: {reason}")]
+    #[error("setting `{name}` conflicts with `{other}`: {reason}")]
     Conflict {
         /// The setting to change.
         name: &'static str,

@@ -51,7 +51,7 @@ pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
 pub(super) fn servers(text: &str) -> Result<Vec<(String, u16)>, String> {
     let servers = list(text).map(server).collect::<Result<Vec<_>, _>>()?;
     if servers.is_empty() {
-        Err("expected host:port, several separated by commas".to_owned())
+        Err("expected a comma-separated list of host:port".to_owned())
     } else {
         Ok(servers)
     }

@@ -277,7 +277,7 @@ impl ProducerConfig {
             return Err(self.against_idempotence().unwrap_or(ConfigError::Conflict {
                 name: "enable.idempotence",
                 other: "transactional.id",
-                reason: "transactions need idempotence",
+                reason: "transactions require idempotence",
             }));
         }
 
@@ -307,7 +307,7 @@ impl ProducerConfig {
             return conflict("acks", "idempotence needs acks=all");
         }
         if self.retries == 0 {
-            return conflict("retries", "idempotence needs retries");
+            return conflict("retries", "idempotence requires retries");
         }
         if self.max_in_flight > MAX_IN_FLIGHT_IDEMPOTENT {
             return conflict(

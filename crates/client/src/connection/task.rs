@@ -92,7 +92,7 @@ pub(super) async fn run(
             Ok(Ok(Pause::Unused)) => return,
             Ok(Ok(Pause::LoginDue)) => match task.link.log_in(login_timeout).await {
                 Ok(()) => task.awaits_login = false,
-                Err(error) => return tracing::debug!(%error, "SASL session not renewed"),
+                Err(error) => return tracing::debug!(%error, "SASL re-authentication failed"),
             },
             Ok(Err(error)) => {
                 tracing::debug!(%error, "connection lost");
@@ -213,7 +213,7 @@ impl Task {
             expected => {
                 let expected = expected.map(|request| request.correlation_id);
                 Err(io::Error::other(format!(
-                    "response {id:?} where {expected:?} was due"
+                    "received correlation id {id:?}, expected {expected:?}"
                 )))
             }
         }

@@ -122,7 +122,7 @@ fn advice(error: &RequestError) -> &'static str {
         | RequestError::Disconnected {
             api: ApiKey::Metadata | ApiKey::FindCoordinator,
             ..
-        } => "; if the broker runs, check that security.protocol fits this port",
+        } => "; if the broker runs, check that security.protocol matches this listener",
         _ => "",
     }
 }

@@ -27,7 +27,7 @@ const UNKNOWN_TOPIC_ATTEMPTS: u32 = 3;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CommitError {
     /// Committing needs a group.
-    #[error("committing needs the setting group.id")]
+    #[error("committing offsets requires group.id")]
     NoGroup,
     /// The coordinator refuses, mostly because the group has given the partitions to other members.
     /// The consumer may also return `ILLEGAL_GENERATION` by itself, without asking.
@@ -46,10 +46,10 @@ pub enum CommitError {
 fn refusal(code: ErrorCode) -> String {
     match code {
         ErrorCode::ILLEGAL_GENERATION => {
-            format!("a rebalance or a seek has outdated the commit ({code})")
+            format!("the commit is stale because of a rebalance or a seek ({code})")
         }
         ErrorCode::UNKNOWN_TOPIC_ID => format!("the topic that was read no longer exists ({code})"),
-        _ => format!("the coordinator answered {code}"),
+        _ => format!("the coordinator returned {code}"),
     }
 }
 
@@ -127,7 +127,8 @@ async fn commit_acknowledged(shared: &ConsumerShared) -> Result<(), CommitError>
             ErrorCode::OFFSET_METADATA_TOO_LARGE if metadata_bytes_max() < tried_bytes_max => {
                 let bytes = metadata_bytes_max();
                 tracing::warn!(
-                    "{error}; keeping to {bytes} bytes, so records that were acknowledged beyond them may be repeated; set metadata_bytes to the brokers' offset.metadata.max.bytes"
+                    "{error}; limiting commit metadata to {bytes} bytes, so acknowledged records that do not fit may \
+                     be redelivered; set metadata_bytes to the brokers' offset.metadata.max.bytes"
                 );
                 continue;
             }
@@ -183,7 +184,7 @@ async fn commit_current(shared: &ConsumerShared, done: Done) -> Result<(), Commi
     // A position in a former topic is useless. The partition moves to the new topic with its next
     // fetch.
     for partition in replaced.keys() {
-        tracing::warn!(%partition, "the topic was deleted and created again; not committing the former one's offset");
+        tracing::warn!(%partition, "the topic was deleted and created again; not committing the old topic's offset");
     }
     Ok(())
 }

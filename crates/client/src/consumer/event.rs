@@ -31,7 +31,7 @@ pub enum Event {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConsumeError {
     /// There is no offset to start at, and `auto.offset.reset` is `none`. The partition waits for a seek.
-    #[error("{partition} has no offset to start at, and auto.offset.reset is none")]
+    #[error("{partition} has no valid starting offset, and auto.offset.reset is none")]
     NoOffset {
         /// The partition.
         partition: TopicPartition,
@@ -66,13 +66,15 @@ pub enum ConsumeError {
         code: ErrorCode,
     },
     /// The consumer was not polled for `max.poll.interval.ms` and has left its group. It joins again.
-    #[error("not polled for max.poll.interval.ms = {after_ms}: left the group")]
+    #[error(
+        "the consumer was not polled within max.poll.interval.ms = {after_ms}, and has left the group"
+    )]
     PollTimeout {
         /// `max.poll.interval.ms`.
         after_ms: i32,
     },
     /// Subscribing and committing need a group.
-    #[error("this needs the setting group.id")]
+    #[error("this operation requires group.id")]
     NoGroup,
     /// The partition is not assigned to this consumer.
     #[error("{partition} is not assigned to this consumer")]
@@ -91,7 +93,7 @@ fn group_refusal(code: ErrorCode) -> String {
         ErrorCode::UNSUPPORTED_VERSION => {
             format!("the broker does not support this group.protocol ({code})")
         }
-        _ => format!("the coordinator answered {code}"),
+        _ => format!("the coordinator returned {code}"),
     }
 }
 

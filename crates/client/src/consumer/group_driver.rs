@@ -443,7 +443,7 @@ impl GroupDriver {
                 // A failed commit counts too, so that it does not hold up the rebalance.
                 self.is_committed_before_revocation |= before_revocation;
                 if let Err(error) = result {
-                    tracing::warn!(%error, "offsets not committed");
+                    tracing::warn!(%error, "could not commit offsets");
                     if let CommitError::Refused { code, .. } = error {
                         // The refusal may show a rebalance, or that the group has removed this member.
                         self.membership.group_said(code, now);
@@ -528,7 +528,7 @@ async fn leave(shared: &ConsumerShared, group: &str, member_id: &str) {
         GroupProtocol::Consumer => group_heartbeat::leave(shared, group, member_id).await,
     };
     if let Err(error) = told {
-        tracing::debug!(%error, "left the group without a word");
+        tracing::debug!(%error, "left the group without notifying the coordinator");
     }
 }
 

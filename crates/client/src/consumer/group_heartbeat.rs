@@ -118,7 +118,7 @@ async fn beaten(
     if response.error_code.is_error()
         && let Some(reason) = response.error_message.as_deref()
     {
-        tracing::debug!("heartbeat refused: {reason}");
+        tracing::debug!("heartbeat rejected: {reason}");
     }
 
     let mut answer = Beaten {

@@ -131,7 +131,7 @@ impl Consumer {
         // librdkafka takes such a name for a regular expression. Here it would silently match nothing.
         if let Some(topic) = topics.iter().find(|topic| topic.starts_with('^')) {
             tracing::warn!(
-                "{topic} is not a topic's name; use Consumer::subscribe_matching for patterns"
+                "{topic} is not a valid topic name; use Consumer::subscribe_matching for patterns"
             );
             return Err(ConsumeError::Group {
                 group: group.to_owned(),

@@ -83,7 +83,7 @@ impl UnknownTopics {
                 unknown.told = Some(code);
             } else if now_ms - unknown.since_ms >= WARN_AFTER_MS {
                 tracing::warn!(
-                    "waiting for the subscribed topic `{topic}`: the broker answers {code}"
+                    "waiting for the subscribed topic `{topic}`: the broker returned {code}"
                 );
                 unknown.told = Some(code);
             }

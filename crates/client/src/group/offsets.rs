@@ -83,7 +83,7 @@ pub struct ConsumedOffsets {
 pub(crate) enum OffsetsError {
     #[error(transparent)]
     Request(#[from] RequestError),
-    #[error("the coordinator answered {0}")]
+    #[error("the coordinator returned {0}")]
     Refused(ErrorCode),
 }
 

@@ -109,7 +109,7 @@ pub(crate) async fn refresh(cluster: &Cluster, names: &[Arc<str>]) {
     if !names.is_empty()
         && let Err(error) = cluster.fetch_topics(names).await
     {
-        tracing::debug!(%error, "could not refresh the ids of topics");
+        tracing::debug!(%error, "could not refresh topic ids");
     }
 }
 

@@ -266,7 +266,8 @@ impl Dispatcher {
 
     fn lose(&mut self, partitions: &[TopicPartition]) {
         tracing::warn!(
-            "the group has taken {} partition(s) without a last commit; their records since the commit before will be delivered again",
+            "{} partition(s) were revoked without a final commit; records after their previous commit will be \
+             redelivered",
             partitions.len()
         );
         self.revocation = None;

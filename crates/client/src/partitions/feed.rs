@@ -157,7 +157,8 @@ impl Feed {
         let oldest = self.turn.read(Window::oldest).filter(|_| is_reading);
         if !self.has_told_of_metadata && self.turn.read(Window::is_metadata_full) {
             self.has_told_of_metadata = true;
-            tracing::info!(%partition, oldest, "reading waits for unacknowledged records, since a commit's metadata can name no more of them");
+            tracing::info!(%partition, oldest, "consumption is paused until records are acknowledged, because the \
+                 commit metadata cannot track any more");
         }
 
         if self.stall.as_ref().map(|stall| stall.offset) != oldest {
@@ -174,7 +175,7 @@ impl Feed {
             stall.is_reported = true;
             let offset = stall.offset;
             let message = format!(
-                "{partition}: offset {offset} is not acknowledged after max.poll.interval.ms"
+                "{partition}: offset {offset} was not acknowledged within max.poll.interval.ms"
             );
             let error = Error::new(ErrorKind::TimedOut, message);
             self.turn.news().report(error);

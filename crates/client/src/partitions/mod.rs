@@ -201,7 +201,7 @@ impl Partitions {
         tokio::select! {
             biased;
             stream = self.streams.recv() => {
-                stream.ok_or_else(|| Error::new(ErrorKind::Closed, "the consumer's tokio runtime has ended".to_owned()))
+                stream.ok_or_else(|| Error::new(ErrorKind::Closed, "the consumer's runtime has shut down".to_owned()))
             }
             error = self.news.error() => Err(error),
         }

@@ -66,7 +66,7 @@ impl Batch {
             sequence: None,
             buffered_bytes: 0,
             count: 0,
-            last_failure: "no leader to send it to".to_owned(),
+            last_failure: "no leader is available".to_owned(),
             outcome: Arc::default(),
             content: Content::Open(BatchBuilder::new(0)),
         }
@@ -230,7 +230,7 @@ impl Drop for Batch {
                 topic: Arc::clone(&self.topic),
                 partition: self.partition,
                 after_ms: crate::clock::now_ms() - self.created_ms,
-                last: "none before the producer ended".to_owned(),
+                last: "none before the producer stopped".to_owned(),
             },
         });
     }

@@ -116,7 +116,7 @@ impl Drop for BatchOutcome {
     fn drop(&mut self) {
         if let Some(error) = self.unseen_failure() {
             tracing::warn!(
-                "records were not delivered, and the program has not awaited their Delivery: {error}"
+                "records were not delivered, and the application did not await their Delivery: {error}"
             );
         }
     }
@@ -186,7 +186,7 @@ impl BatchOutcome {
 /// The future acknowledgement of one record. Dropping it does not recall the record.
 ///
 /// A failure that no delivery of its batch has returned is logged as a warning.
-#[must_use = "the broker may still refuse the record: await this, or drop it and call `Producer::try_flush`"]
+#[must_use = "the broker may still reject the record: await this, or drop it and call `Producer::try_flush`"]
 #[derive(Debug, Clone)]
 pub struct Delivery {
     pub(crate) outcome: Arc<BatchOutcome>,

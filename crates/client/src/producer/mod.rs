@@ -158,7 +158,7 @@ pub enum SendError {
         max: usize,
     },
     /// `buffer.memory` has been full for `max.block.ms`.
-    #[error("no room in buffer.memory for {waited_ms} ms: the brokers do not keep up")]
+    #[error("no room in buffer.memory for {waited_ms} ms: the brokers are not keeping up")]
     BufferFull {
         /// `max.block.ms`.
         waited_ms: u64,
@@ -172,13 +172,13 @@ pub enum SendError {
         source: RequestError,
     },
     /// The producer has a `transactional.id`, and no transaction is open that could take the record.
-    #[error("the record belongs to no transaction: {state}")]
+    #[error("cannot send a record outside a transaction: {state}")]
     NoTransaction {
         /// The producer's transactional state.
         state: &'static str,
     },
     /// The producer has been closed, or the runtime on which it was created has ended.
-    #[error("the producer is closed, or its tokio runtime has ended")]
+    #[error("the producer is closed, or its tokio runtime has shut down")]
     Closed,
 }
 

@@ -27,7 +27,7 @@ impl Phase {
             Self::Failed { .. } => "the transaction has failed and must be aborted",
             Self::Ending { is_commit: true } => "the transaction is being committed",
             Self::Ending { is_commit: false } => "the transaction is being aborted",
-            Self::Fenced => "another producer has taken the transactional id over",
+            Self::Fenced => "another producer has taken over the transactional id",
         }
     }
 

@@ -501,7 +501,7 @@ impl Sender {
                 self.shared.settled.notify_waiters();
             }
             Err(error) => {
-                tracing::debug!(%error, "metadata not refreshed");
+                tracing::debug!(%error, "could not refresh metadata");
                 self.wants_refresh = true;
             }
         }
@@ -573,7 +573,7 @@ impl Sender {
                     answer
                 }
                 None => Answer::Lost {
-                    reason: "the broker's answer leaves the partition out".to_owned(),
+                    reason: "the broker's response does not include the partition".to_owned(),
                 },
             },
         }

@@ -54,7 +54,7 @@ const ADDS_PARTITIONS_SINCE: i16 = 2;
 pub enum TransactionError {
     /// Another producer with the same `transactional.id` has taken over, or the transaction timed
     /// out on a cluster that fences its producer for that. This producer can only be closed.
-    #[error("this producer is fenced: its transactional id has a newer producer")]
+    #[error("this producer is fenced by a newer producer with the same transactional id")]
     Fenced,
     /// The transaction cannot be committed. Abort it; its work can be done again in a new one.
     #[error("the transaction must be aborted: {reason}")]
@@ -71,10 +71,10 @@ pub enum TransactionError {
         state: &'static str,
     },
     /// The producer has no `transactional.id`.
-    #[error("transactions need the setting transactional.id")]
+    #[error("transactions require transactional.id")]
     NotTransactional,
     /// The cluster refuses, and a retry would not help.
-    #[error("the coordinator answered {code}")]
+    #[error("the coordinator returned {code}")]
     Refused {
         /// Its answer.
         code: ErrorCode,
@@ -152,7 +152,7 @@ impl From<CallError> for TransactionError {
                 | ErrorCode::STALE_MEMBER_EPOCH
                 | ErrorCode::FENCED_INSTANCE_ID),
             ) => Self::MustAbort {
-                reason: format!("the coordinator answered {code}"),
+                reason: format!("the coordinator returned {code}"),
             },
             CallError::Refused(code) => Self::Refused { code },
         }
@@ -269,7 +269,7 @@ erased!(
                 Err(TransactionError::MustAbort { reason }) => reason,
                 Err(TransactionError::Refused {
                     code: ErrorCode::INVALID_TXN_STATE,
-                }) => "the coordinator has aborted it, as it does after transaction.timeout.ms"
+                }) => "the coordinator has aborted it, for example because transaction.timeout.ms expired"
                     .to_owned(),
                 ended => return ended,
             };

@@ -16,14 +16,14 @@ impl RunControl {
     /// not resume them.
     pub fn pause(&self) {
         if !self.is_paused.send_replace(true) {
-            tracing::info!("the run is paused");
+            tracing::info!("record processing is paused");
         }
     }
 
     /// Resumes the run.
     pub fn resume(&self) {
         if self.is_paused.send_replace(false) {
-            tracing::info!("the run is resumed");
+            tracing::info!("record processing has resumed");
         }
     }
 

@@ -373,7 +373,7 @@ async fn serve(
                 tasks.spawn(Arc::clone(worker).serve(stream).in_current_span());
             }
             Err(error) if passes(&error) && worker.control.is_paused() => {
-                tracing::warn!("{error}; the run is paused");
+                tracing::warn!("{error}; record processing is paused");
             }
             Err(error) if passes(&error) => tracing::warn!("{error}"),
             Err(error) => return error,

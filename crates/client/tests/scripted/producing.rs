@@ -285,7 +285,7 @@ async fn a_full_buffer_holds_the_sender_back() {
     let error = producer.send(record).await.expect_err("full").to_string();
     assert_eq!(
         error,
-        "no room in buffer.memory for 20 ms: the brokers do not keep up"
+        "no room in buffer.memory for 20 ms: the brokers are not keeping up"
     );
     assert!(matches!(producer.try_send(&record), Ok(None)));
 }

@@ -61,7 +61,7 @@ async fn an_api_the_broker_lacks_is_named() {
         .await
         .expect_err("not served");
     let expected = format!(
-        "{} does not support DescribeQuorum in a version this client speaks",
+        "{} does not support DescribeQuorum in any version that this client supports",
         cluster.bootstrap()
     );
     assert_eq!(error.to_string(), expected);

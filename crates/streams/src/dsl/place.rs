@@ -78,8 +78,7 @@ impl GraphPlace {
     pub(crate) fn add(&self, name: String, kind: Kind, traits: Traits) -> Self {
         if self.late.is_some() {
             self.fail(TopologyError::InvalidArgument(format!(
-                "on_late must stand right before a join of two streams or an aggregation over \
-                 windows, and {name} is neither"
+                "on_late must directly precede a stream-stream join or a windowed aggregation, and {name} is neither"
             )));
         }
 

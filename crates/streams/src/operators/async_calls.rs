@@ -48,7 +48,7 @@ impl AsyncCalls {
     ) -> Result<R, BoxError> {
         match tokio::time::timeout(self.timeout, call).await {
             Ok(result) => result.map_err(Into::into),
-            Err(_) => Err(format!("the call has not ended within {:?}", self.timeout).into()),
+            Err(_) => Err(format!("the call did not complete within {:?}", self.timeout).into()),
         }
     }
 }
@@ -97,7 +97,7 @@ impl<K, R> InFlight<K, R> {
             Ok(Ok(result)) => return Some(result.map(Some)),
             Err(RecvTimeoutError::Timeout) => return None,
             Ok(Err(panic)) => panic_message(&*panic).to_owned(),
-            Err(RecvTimeoutError::Disconnected) => "its runtime has ended".to_owned(),
+            Err(RecvTimeoutError::Disconnected) => "its runtime has shut down".to_owned(),
         };
 
         let record = match &self.source.topic {
@@ -123,7 +123,7 @@ impl<K, R> InFlight<K, R> {
             }
         }
 
-        let cause = "the instance has closed before the call ended".into();
+        let cause = "the instance closed before the call completed".into();
         Err(context
             .graph
             .fatal(context.node, self.source.clone(), cause))

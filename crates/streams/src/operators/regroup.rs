@@ -109,7 +109,7 @@ impl<V: 'static> Serde<Change<V>> for ChangeReader<V> {
     fn deserialize(&self, bytes: &[u8]) -> Result<Change<V>, SerdeError> {
         self.read(bytes).unwrap_or_else(|| {
             Err(SerdeError::Unreadable(
-                "damaged change of a table".to_owned(),
+                "corrupt table change record".to_owned(),
             ))
         })
     }

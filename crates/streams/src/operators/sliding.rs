@@ -377,7 +377,7 @@ where
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
         let (Some(key), Some(_)) = (flow.key::<K>(), flow.value::<V>()) else {
-            context.drop_record("an aggregation over sliding windows needs a key and a value");
+            context.drop_record("a sliding-window aggregation needs a key and a value");
             return Ok(());
         };
 

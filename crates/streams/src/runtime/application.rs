@@ -99,9 +99,10 @@ impl Application {
         environment: Arc<dyn Environment>,
     ) -> Result<Arc<Self>, StreamsError> {
         if topology.nodes.is_empty() {
-            return Err(
-                TopologyError::InvalidArgument("the topology reads no topic".to_owned()).into(),
-            );
+            return Err(TopologyError::InvalidArgument(
+                "the topology has no input topics".to_owned(),
+            )
+            .into());
         }
 
         // The name becomes that of a folder, and a part of the changelog's.
@@ -207,7 +208,7 @@ impl Application {
             tracing::info!(
                 application = self.config.application_id,
                 ?state,
-                "the state has changed"
+                "the instance's state changed"
             );
         }
 

@@ -75,7 +75,7 @@ impl Globals {
                     if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
                 {
                     StreamsError::MissingTopics(format!(
-                        "Topics of global stores are missing: {name}."
+                        "Source topics of global stores are missing: {name}."
                     ))
                 }
                 error => error.into(),

@@ -7,8 +7,8 @@
 use super::StreamsError;
 use super::plan::{Part, PartitionCounts, Plan};
 
-pub(super) const JOIN_ADVICE: &str = "Give joined topics the same number of partitions. Internal topics \
-    keep theirs until the application is reset, which deletes its state";
+pub(super) const JOIN_ADVICE: &str = "Give joined topics the same number of partitions. Internal topics keep their \
+     partition count until the application is reset, which deletes its state";
 
 impl Plan {
     /// Specifies the partition count of each repartition topic that would otherwise follow its input:
@@ -89,11 +89,11 @@ impl Plan {
 
         (before < now).then(|| {
             format!(
-                "Topic {input} has {now} partitions and store {store} has {before}, so keys would miss \
-                 their rows. To keep the state, read the topic as a stream followed by \
-                 `repartition(Repartitioned::default().partitions({before}))`, keep the stores' names, \
-                 stop all instances and run `klamm streams reset APPLICATION --topology-only --execute`. \
-                 See `klamm manual streams-running`"
+                "Topic {input} has {now} partitions and store {store} has {before}, so keys would be routed to \
+                 partitions that do not hold their state. To keep the state, read the topic as a stream followed by \
+                 `repartition(Repartitioned::default().partitions({before}))`, keep the stores' names, stop all \
+                 instances and run `klamm streams reset APPLICATION --topology-only --execute`. See `klamm manual \
+                 streams-running`"
             )
         })
     }

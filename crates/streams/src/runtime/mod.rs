@@ -318,7 +318,8 @@ impl Streams {
         let is_in_time = tokio::time::timeout(patience, handed_over).await.is_ok();
         if !is_in_time {
             tracing::warn!(
-                "other instances have not warmed up all tasks within {patience:?}; they restore the rest"
+                "other instances did not warm up all tasks within {patience:?}; they will restore the remaining \
+                 state after taking over"
             );
         }
         is_in_time

@@ -25,7 +25,7 @@ pub(super) async fn purge(admin: Admin, processed: Vec<Processed>) {
             .filter_map(|(name, topic)| Some((name, topic.ok()?.id)))
             .collect(),
         Err(error) => {
-            return tracing::warn!(%error, "could not look up repartition topics; their processed records stay");
+            return tracing::warn!(%error, "could not look up repartition topics; not purging processed records");
         }
     };
 

@@ -200,7 +200,7 @@ impl Restorer {
             }
             Ok(_) => Ok(()),
             Err(ConsumeError::NoOffset { partition }) => {
-                tracing::warn!(%partition, "the changelog no longer has a store's offset; restoring from its start");
+                tracing::warn!(%partition, "a store's offset is no longer in its changelog; restoring from the start");
                 let task = self.readings.get(&partition).map(|reading| reading.task);
                 if let Some(task) = task
                     && let Some(follower) = self.remove(task, RestoreStage::Suspended)

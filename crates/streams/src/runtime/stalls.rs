@@ -135,13 +135,13 @@ fn blocked(thread: &str, link: &ThreadLink) -> Option<Stall> {
         Activity::Processing(task) => (
             Some(task),
             "processor",
-            "a processor, or a serde that waits for its service, has not returned",
+            "a processor, or a serde that is waiting for an external service, has not returned",
         ),
         Activity::Calling(task) => (
             Some(task),
             "calls",
-            "one record or punctuation has caused more async calls than may be in flight, and the thread \
-             waits for them; a punctuation can return at `must_pause`",
+            "one record or punctuation has caused more async calls than may be in flight, and the thread is waiting \
+             for them; a punctuation can return at `must_pause`",
         ),
         Activity::Committing => (
             None,
@@ -151,7 +151,7 @@ fn blocked(thread: &str, link: &ThreadLink) -> Option<Stall> {
         Activity::Waiting => (
             None,
             "brokers",
-            "the thread waits for the brokers, or for a serde's service",
+            "the thread is waiting for the brokers, or for a service that a serde uses",
         ),
     };
     Stall::after_patience(thread, task, cause, link.reported_at, || reason.to_owned())

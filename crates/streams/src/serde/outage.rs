@@ -72,7 +72,10 @@ impl Outage {
 
             if warned.is_none_or(|at| at.elapsed() >= OUTAGE_WARNING_INTERVAL) {
                 warned = Some(Instant::now());
-                tracing::warn!(?waited, "a serde waits for its service: {reason}");
+                tracing::warn!(
+                    ?waited,
+                    "a serde is waiting for an external service: {reason}"
+                );
             }
             std::thread::sleep(pause);
             pause = OUTAGE_PAUSE_MAX.min(2 * pause);

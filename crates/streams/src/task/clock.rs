@@ -231,8 +231,9 @@ impl TaskGraph {
             tracing::warn!(
                 task = %self.id,
                 node = self.nodes[node].name,
-                "a processor gives records earlier timestamps, so the windows behind it close by their \
-                 own records and may drop some on a backlog; set the time in a timestamp extractor instead"
+                "a processor gives records earlier timestamps, so downstream windows close according to their own \
+                 records and may drop records when processing a backlog; set the time in a timestamp extractor \
+                 instead"
             );
         }
     }

@@ -137,9 +137,9 @@ impl<'t> Context<'t> {
         if self.graph.is_on_time_in_java(self.node, closed_at) {
             self.graph.eager_late_records.update(|count| count + 1);
             self.warn(
-                "a record is late that Java's Streams would accept, because its window was closed \
-                 eagerly, as in release 0.3; with klamm.window.closing=watermark, later windows wait \
-                 for such records",
+                "a record that Java Kafka Streams would accept is treated as late, because its window was closed \
+                 eagerly, as in release 0.3; with klamm.window.closing=watermark, later windows wait for such \
+                 records",
             );
         }
     }
@@ -183,8 +183,8 @@ impl<'t> Context<'t> {
     /// Counts a join with a row that is far newer than the record, and warns of it. Behind a repartition
     /// topic the table's input does not wait for the stream, so a backlog gets other rows than live traffic.
     pub(crate) fn note_joined_row(&self, row_timestamp: i64) {
-        const REASON: &str = "a record behind a repartition topic was joined with a newer row; to get \
-                              the row of its time, make the table versioned and give the join a grace period";
+        const REASON: &str = "a record downstream of a repartition topic was joined with a newer table row; to join \
+             with the row as of the record's timestamp, make the table versioned and give the join a grace period";
         let Self { graph, node, .. } = *self;
         let slot = &graph.nodes[node];
         let newer_ms = row_timestamp.saturating_sub(self.timestamp);

@@ -98,7 +98,7 @@ pub(crate) fn ask(
     }
     match decision {
         Decision::Resume => {
-            context.drop_record("it failed, and the error handler skips it");
+            context.drop_record("processing failed, and the error handler chose to skip it");
             Ok(())
         }
         Decision::Fail => Err(ProcessError::fatal(TaskError {

@@ -128,7 +128,7 @@ fn erase<T: 'static>(part: Option<&T>) -> Option<&dyn Any> {
 fn restore<T: 'static>(part: &dyn Any) -> &T {
     part.downcast_ref().unwrap_or_else(|| {
         panic!(
-            "an operator for {} got a record of another type: check the topology",
+            "an operator for {} received a record of a different type: check the topology",
             std::any::type_name::<T>()
         )
     })

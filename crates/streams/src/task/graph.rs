@@ -209,8 +209,9 @@ impl TaskGraph {
         {
             tracing::warn!(
                 task = %self.id,
-                "keys in {topic} have another schema than earlier keys in {other}, so equal keys may be on different \
-                 partitions, and joins and aggregates miss records; put `repartition` behind each such input"
+                "keys in {topic} use a different schema from earlier keys in {other}, so equal keys may be on \
+                 different partitions, and joins and aggregates miss records; add `repartition` after each such \
+                 input"
             );
         }
     }

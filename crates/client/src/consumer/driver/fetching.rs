@@ -365,7 +365,8 @@ impl Driver {
                 // With `none` the application gets an error instead.
                 if self.shared.config.auto_offset_reset != AutoOffsetReset::None {
                     let offset = asked.offset;
-                    tracing::warn!(%partition, "offset {offset} is not in the log; going on as auto.offset.reset says, which may skip or repeat records");
+                    tracing::warn!(%partition, "offset {offset} is out of range; resetting according to \
+                         auto.offset.reset, which may skip or repeat records");
                 }
                 self.shared
                     .state
@@ -400,7 +401,7 @@ fn begin_new_topic(shared: &ConsumerShared, fetchable: &Fetchable) -> Option<Uui
         .positions
         .start_in_new_topic(partition, fetchable.version)?;
 
-    tracing::warn!(%partition, "the topic was deleted and created again; giving up offset {offset} of the former one");
+    tracing::warn!(%partition, "the topic was deleted and created again; discarding offset {offset} of the old topic");
     shared.ready.notify_waiters();
     shared.wake.notify_one();
     Some(former)

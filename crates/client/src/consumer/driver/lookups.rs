@@ -71,7 +71,7 @@ impl Driver {
                 state.positions.committed(asked, &offsets, now)
             }
             Err(error) => {
-                tracing::debug!(%error, "committed offsets not fetched");
+                tracing::debug!(%error, "could not fetch committed offsets");
                 // The look-up has had its own retries, so the longest backoff follows.
                 let at = now + self.shared.config.client.retry_backoff_max_ms as i64;
                 for lookup in asked {
@@ -117,7 +117,7 @@ impl Driver {
         let outcomes = result.unwrap_or_else(|error| {
             match &error {
                 AdminError::Request(error) => self.shared.note_failure(error),
-                AdminError::Refused { .. } => tracing::debug!(%error, "offsets not listed"),
+                AdminError::Refused { .. } => tracing::debug!(%error, "could not list offsets"),
             }
             Vec::new()
         });
@@ -167,7 +167,8 @@ impl Driver {
                     Some(leader) => ends::list(&shared, leader, &partitions, level).await,
                     None => Ok(HashMap::new()),
                 };
-                let listed = listed.inspect_err(|error| tracing::debug!(%error, "ends not listed"));
+                let listed = listed
+                    .inspect_err(|error| tracing::debug!(%error, "could not list end offsets"));
                 Event::EndsListed {
                     checks,
                     ends: listed.unwrap_or_default(),

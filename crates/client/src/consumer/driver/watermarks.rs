@@ -58,7 +58,8 @@ impl Driver {
                 // The other level would give the last stable offset.
                 let level = IsolationLevel::ReadUncommitted;
                 let listed = ends::list(&shared, leader, &partitions, level).await;
-                let listed = listed.inspect_err(|error| tracing::debug!(%error, "ends not listed"));
+                let listed = listed
+                    .inspect_err(|error| tracing::debug!(%error, "could not list end offsets"));
                 let ends = listed.unwrap_or_default();
                 Event::WatermarksListed {
                     leader,

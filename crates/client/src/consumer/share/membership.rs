@@ -108,7 +108,7 @@ impl Membership {
         self.stop();
         let is_member = std::mem::replace(&mut self.state.lock().epoch, LEAVE) > JOIN;
         if is_member && let Err(error) = self.heartbeat().await {
-            tracing::debug!(%error, "left the share group without a word");
+            tracing::debug!(%error, "left the share group without notifying the coordinator");
         }
     }
 

@@ -416,7 +416,7 @@ impl ShareConsumer {
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "metadata not refreshed");
+                tracing::debug!(%error, "could not refresh metadata");
                 if !error.is_retriable() {
                     self.errors.push_back(error.into());
                 }

@@ -71,7 +71,7 @@ impl Heartbeats {
         if unpolled_ms > i64::from(self.link.profile.rebalance_timeout_ms) {
             tracing::warn!(
                 unpolled_ms,
-                "a stream thread is stuck for max.poll.interval.ms; it leaves its group"
+                "a stream thread has been blocked for max.poll.interval.ms; leaving the group"
             );
             self.link.membership.lock().fence();
             return Ok(Duration::ZERO);

@@ -56,7 +56,9 @@ pub(crate) struct Subscription<K> {
 pub(crate) struct SubscriptionSerde<K>(pub SharedSerde<K>);
 
 fn damaged() -> SerdeError {
-    SerdeError::Unreadable("damaged or newer message of a foreign-key join".to_owned())
+    SerdeError::Unreadable(
+        "a foreign-key join message is corrupt, or was written by a newer version".to_owned(),
+    )
 }
 
 fn write_head(version: u8, hash: &Hash, bytes: &mut Vec<u8>) {

@@ -38,15 +38,15 @@ pub enum QueryError {
     #[error("the instance is not running")]
     NotRunning,
     /// Another instance has this partition.
-    #[error("partition {0} of the store is not on this instance: ask the instance that has it")]
+    #[error("partition {0} of the store is not on this instance: query the instance that hosts it")]
     NotPresent(i32),
     /// This partition is a standby here, or is being restored.
     #[error(
-        "partition {0} of the store is restoring or a standby: try again, or allow stale answers"
+        "partition {0} of the store is restoring or a standby: try again, or allow stale results"
     )]
     NotActive(i32),
     /// The store has not processed this input partition up to the bound.
-    #[error("the store has not reached the bound on {0}: try again")]
+    #[error("the store has not reached the position bound on {0}: try again")]
     NotUpToBound(TopicPartition),
     /// The store has other types or another kind, or could not be read.
     #[error("{0}")]

@@ -85,7 +85,7 @@ fn keep_one(
         if let Err(error) = application.call_out(|| schema.keep(kept)) {
             check_outage(store)?;
             let conflict =
-                format!("its keys have another schema, so no row would be found: {error}");
+                format!("its keys use a different schema, so no row would be found: {error}");
             refuse(&application.config, store.spec.name(), &conflict)?;
         }
     }

@@ -167,7 +167,7 @@ fn refuse(config: &StreamsConfig, store: &str, conflict: &str) -> Result<(), Str
     if is_change_allowed(config, store) {
         tracing::warn!(
             store,
-            "going on as klamm.allow.changed.stores says: {conflict}"
+            "continuing because klamm.allow.changed.stores allows it: {conflict}"
         );
         return Ok(());
     }
@@ -185,8 +185,8 @@ fn is_change_allowed(config: &StreamsConfig, store: &str) -> bool {
 
 fn with_remedies(config: &StreamsConfig, store: &str, conflict: &str) -> String {
     format!(
-        "{conflict}. To compute all state again, stop all instances and run `klamm streams reset {} \
-         --execute`. To go on with the rows as they are, set klamm.allow.changed.stores={store}",
+        "{conflict}. To recompute all state, stop all instances and run `klamm streams reset {} --execute`. To \
+         continue with the existing rows, set klamm.allow.changed.stores={store}",
         config.application_id
     )
 }
@@ -290,8 +290,8 @@ fn difference(before: &StoreDescription, now: &StoreDescription) -> Option<Strin
     let knows_sources = !before.source.is_empty() && !now.source.is_empty();
     let shares_source = now.source.iter().any(|topic| before.source.contains(topic));
     (knows_sources && !shares_source).then(|| {
-        "its generated name belongs to a store that was filled from other topics; give the stores that \
-         have moved their former names"
+        "its generated name belongs to a store that was filled from other topics; explicitly give the affected \
+         stores their previous names"
             .to_owned()
     })
 }

@@ -37,7 +37,7 @@ pub(super) async fn conflict(
         // A registry that rejects the credentials says nothing about the rows. Processing fails on it
         // later, and the next start tests them again.
         if let Some(error) = outage::take_failure() {
-            tracing::warn!(store = store.name, %error, "could not test the store's rows");
+            tracing::warn!(store = store.name, %error, "could not validate the store's rows");
             keys.keep_evidence();
             values.keep_evidence();
             return Ok(None);
@@ -77,12 +77,12 @@ pub(super) async fn changed_key(
         let mismatch = application.call_out(|| keys.find_map(|key| store.key_schema.mismatch(key)));
 
         if let Some(error) = outage::take_failure() {
-            tracing::warn!(store = store.name, %error, "could not test the store's keys");
+            tracing::warn!(store = store.name, %error, "could not validate the store's keys");
             break;
         }
         if let Some(mismatch) = mismatch {
             return Ok(Some(format!(
-                "a key that did fit the previous version's serde does not fit this one ({mismatch})"
+                "a key that was valid for the previous version's serde is not valid for this one ({mismatch})"
             )));
         }
     }

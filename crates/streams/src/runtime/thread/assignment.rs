@@ -45,7 +45,7 @@ impl StreamThread {
         let assigned: BTreeMap<_, _> = roles
             .filter_map(|(task, role)| Some((self.plan.task_id(task)?, role)))
             .collect();
-        tracing::info!(thread = self.name, active = ?tasks.active, standby = ?tasks.standby, warmup = ?tasks.warmup, "tasks are assigned");
+        tracing::info!(thread = self.name, active = ?tasks.active, standby = ?tasks.standby, warmup = ?tasks.warmup, "tasks assigned");
 
         let is_revoked = |task: TaskId| assigned.get(&task) != Some(&Role::Active);
         if self.active.keys().copied().any(is_revoked) {
@@ -460,8 +460,9 @@ impl StreamThread {
             tracing::warn!(
                 task = %active.task.id(),
                 store = store.spec.name(),
-                "the task has state but no committed offset, as after offsets.retention.minutes; its stores may now \
-                 count records twice or miss some. `klamm streams reset APPLICATION --execute` computes them again from the input"
+                "the task has state but no committed offset, for example because offsets.retention.minutes expired; \
+                 its stores may now count records twice or miss some. `klamm streams reset APPLICATION --execute` \
+                 recomputes them from the input"
             );
         }
     }

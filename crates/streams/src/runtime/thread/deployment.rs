@@ -110,7 +110,7 @@ impl StreamThread {
                     thread = self.name,
                     ?status,
                     detail,
-                    "the group reports a condition"
+                    "the group coordinator reports a status"
                 ),
             }
         }
@@ -130,9 +130,9 @@ impl StreamThread {
         }
         if !self.deployment.has(HELPS) && self.number == 1 {
             tracing::info!(
-                "the group's coordinator is not Klamm's, or is older than 0.2: a changed topology needs all \
-                 instances stopped, tasks move before their state, and an instance that was killed gets its \
-                 tasks back only when its session has ended"
+                "the group coordinator is not Klamm 0.2 or later: topology changes require stopping all instances, \
+                 tasks are moved without warm-up, and a killed instance gets its tasks back only after its session \
+                 expires"
             );
         }
     }

@@ -257,8 +257,8 @@ impl StreamThread {
                     return error;
                 }
                 format!(
-                    "This topology has no store for {}, so a reset abandons that state. An unnamed store gets \
-                     another number when operators are added before it; give it its former name to keep it",
+                    "This topology has no store for {}, so a reset abandons that state. An unnamed store is \
+                     renumbered when operators are added before it; give it its former name to keep it",
                     abandoned.join(", ")
                 )
             }

@@ -65,7 +65,8 @@ impl StreamThread {
 
             tracing::warn!(
                 thread = self.name,
-                "the transaction of {id} waits for a partition that takes no writes; going on with another transactional id"
+                "the transaction of {id} is blocked by a partition that does not accept writes; continuing with \
+                 another transactional id"
             );
             self.spare_ids += 1;
             self.replace_sender()?;

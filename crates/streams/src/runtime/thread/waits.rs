@@ -49,14 +49,14 @@ impl StreamThread {
         }
         if let Some(since) = self.unanswered_since {
             stalls.extend(stall("brokers", since, &|| {
-                "the brokers have not told the tasks' topics and offsets; a former owner's open \
-                 transaction can delay that until it times out"
+                "the brokers have not returned the tasks' topics and offsets; a previous owner's open transaction \
+                 can delay that until it times out"
                     .to_owned()
             }));
         }
         if let Some((_, detail, since)) = &self.obstacle {
             stalls.extend(stall("group", *since, &|| {
-                format!("the group assigns no tasks: {detail}")
+                format!("the group has not assigned any tasks: {detail}")
             }));
         }
 
@@ -68,8 +68,9 @@ impl StreamThread {
         {
             stalls.extend(stall("watermark", holder.since, &|| {
                 format!(
-                    "partition {} holds time back, so no window behind a repartition topic closes; its task \
-                     is not running, it has an open transaction, or its records have no later timestamps",
+                    "partition {} is holding back the watermark, so windows downstream of a repartition topic cannot \
+                     close; its task is not running, it has an open transaction, or its records have no later \
+                     timestamps",
                     holder.partition
                 )
             }));
@@ -105,7 +106,7 @@ impl StreamThread {
             ""
         };
         format!(
-            "the thread has gone back to its last commit {count} times, last after: {last_error}{hint}"
+            "the thread has rolled back to its last commit {count} times, most recently after: {last_error}{hint}"
         )
     }
 
@@ -119,8 +120,8 @@ impl StreamThread {
             since,
             || {
                 format!(
-                    "{operator} has results that no later record has released, so the windows downstream \
-                 stay open until such a record arrives or the backlog is processed"
+                    "{operator} is holding results until a later record releases them, so downstream windows stay \
+                     open until such a record arrives or the backlog is processed"
                 )
             },
         )
@@ -135,8 +136,8 @@ impl StreamThread {
             .find(|store| store.is_overfull())?;
         Stall::after_patience(&self.name, Some(active.task.id()), "memory", since, || {
             format!(
-                "store {} has {} rows in memory that only wait for the watermark; set state.dir so that \
-                 they can spill to disk",
+                "store {} has {} rows in memory that are only waiting for the watermark; set state.dir so that they \
+                 can spill to disk",
                 store.spec.name(),
                 store.held_rows()
             )
@@ -146,16 +147,21 @@ impl StreamThread {
     fn stall_of(&self, active: &Active) -> Option<Stall> {
         let (wait, since) = active.wait.as_ref()?;
         let (cause, reason) = match wait {
-            Wait::Calls => ("calls", "its oldest async call has not ended".to_owned()),
+            Wait::Calls => (
+                "calls",
+                "its oldest async call has not completed".to_owned(),
+            ),
             Wait::Input(partition) => (
                 "input",
-                format!("it waits for records of {partition}, which has not reached its end"),
+                format!(
+                    "it is waiting for records from {partition}, which has not been read to its end"
+                ),
             ),
             Wait::Ahead(pipeline) => {
                 let holder = &self.watermarks.holders.get(pipeline)?.partition;
                 let reason = format!(
-                    "it is too far ahead of partition {holder}; klamm.max.records.ahead=-1 lets it go on, with \
-                     ever more open windows"
+                    "it is too far ahead of partition {holder}; klamm.max.records.ahead=-1 removes this limit, at \
+                     the cost of more open windows"
                 );
                 ("ahead", reason)
             }

@@ -189,7 +189,7 @@ impl Watermarks {
         match support {
             Support::Missing => {
                 return self.disable(
-                    "a member of the group commits none; it runs Java's library, an earlier release or \
+                    "a group member does not commit watermarks; it runs the Java library, an earlier release or \
                      klamm.window.closing=java",
                 );
             }
@@ -208,8 +208,8 @@ impl Watermarks {
     fn disable(&mut self, reason: &str) {
         if !std::mem::replace(&mut self.is_disabled, true) {
             tracing::warn!(
-                "going on without watermarks: {reason}. Windows behind a repartition topic close by the \
-                 fastest upstream task, so a backlog may drop records that were on time"
+                "continuing without watermarks: {reason}. Windows downstream of a repartition topic close according \
+                 to the fastest upstream task, so a backlog may drop records that were on time"
             );
         }
     }

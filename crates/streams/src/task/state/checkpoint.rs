@@ -159,7 +159,7 @@ impl StoreSlot {
         {
             tracing::warn!(
                 topic,
-                "the saved rows of a store are of a former topic; discarding them"
+                "a store's saved rows belong to a previous topic with the same name; discarding them"
             );
         }
         let mut found = saved.filter(|found| found.identity == identity && found.offset <= end);
@@ -249,7 +249,7 @@ impl StoreSlot {
         tracing::warn!(
             store = self.spec.name,
             %mismatch,
-            "the saved keys of a table do not fit its serde; restoring it from its topic"
+            "a table's saved keys are not valid for its serde; restoring it from its topic"
         );
         true
     }

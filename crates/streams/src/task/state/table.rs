@@ -75,7 +75,7 @@ impl Table {
         if table.has_saved_rows() {
             Ok(table)
         } else {
-            Err(folder.error("the table's files are gone"))
+            Err(folder.error("the table's files are missing"))
         }
     }
 
