@@ -68,7 +68,7 @@ pub enum NoCaller {
     #[error("Unauthorized")]
     Refused,
     /// The cluster cannot be asked.
-    #[error("The cluster cannot check the login: {0}")]
+    #[error("The cluster cannot verify the credentials: {0}")]
     Unavailable(String),
 }
 
@@ -97,7 +97,7 @@ impl<T: Default> Callers<T> {
         {
             return Err(SettingError::new(
                 PROTOCOL,
-                "callers can log in only with SASL_SSL or SASL_PLAINTEXT",
+                "callers can only authenticate with SASL_SSL or SASL_PLAINTEXT",
             ));
         }
 

@@ -43,7 +43,7 @@ impl NewConnector {
 
         if !settings.contains_key("connector.class") {
             return Err(Error::config(format!(
-                "{} describes no connector: it has no connector.class",
+                "{} does not describe a connector: it has no connector.class",
                 path.display()
             )));
         }
@@ -122,7 +122,7 @@ fn from_json(text: &str) -> Result<(Settings, Option<TargetState>), Error> {
         Value::String(text) => Ok((name, text)),
         Value::Bool(_) | Value::Number(_) => Ok((name, value.to_string())),
         _ => Err(Error::config(format!(
-            "the value of {name} has to be text, a number or a boolean"
+            "the value of {name} must be a string, a number or a boolean"
         ))),
     };
     Ok((

@@ -97,14 +97,16 @@ impl JavaWorker {
         // Passed on, this status would tell the caller that the caller's own password is wrong.
         if status == StatusCode::UNAUTHORIZED {
             return Err(Error::new(format!(
-                "{worker} refuses the login; put its user and password into that URL"
+                "{worker} rejected the credentials; put its user and password into that URL"
             )));
         }
         let body = if bytes.is_empty() {
             Value::Null
         } else {
             serde_json::from_slice(&bytes).map_err(|_| {
-                Error::new(format!("{worker} answered {status} without Connect's JSON"))
+                Error::new(format!(
+                    "{worker} returned {status} without a Connect JSON body"
+                ))
             })?
         };
         Ok(Reply { status, body })

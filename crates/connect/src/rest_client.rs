@@ -98,7 +98,7 @@ impl RestClient {
 
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Value, Error> {
         let worker = self.url.origin().ascii_serialization();
-        let failed = format!("No Connect worker answers at {worker}");
+        let failed = format!("No Connect worker is responding at {worker}");
         let response = request
             .send()
             .await
@@ -117,7 +117,7 @@ impl RestClient {
             Some(ref body) if let Some(message) = body["message"].as_str() => message
                 .trim_start_matches(&format!("{BAD_REQUEST}: "))
                 .to_owned(),
-            _ => format!("{worker} answered {status} without Connect's JSON"),
+            _ => format!("{worker} returned {status} without a Connect JSON body"),
         };
         Err(if is_transient(status, &message) {
             Error::retriable(message)

@@ -46,7 +46,7 @@ impl TopicScope {
             None if !item.is_empty() && has_topic_letters(item) => {
                 Ok(Topics::Named(item.to_owned()))
             }
-            _ => Err("write names of topics, or their beginnings with a * at the end".to_owned()),
+            _ => Err("specify topic names, or prefixes that end in *".to_owned()),
         };
         items(if text.trim().is_empty() { "*" } else { text })
             .map(item)

@@ -216,7 +216,7 @@ impl WorkerSettings {
         let resolved = self.resolve(connector);
         if let Some(opened) = self.opened_by_variable(connector, &resolved) {
             tracing::warn!(
-                "the task's variables are used as they are written: {}",
+                "the task's variables are left unresolved: {}",
                 opened.message()
             );
             return task.clone();
@@ -274,7 +274,7 @@ fn resolve(providers: &Providers, settings: &Settings) -> Settings {
         match providers.resolve(value) {
             Ok(Some(text)) => *value = text,
             Ok(None) => {}
-            Err(error) => tracing::warn!("setting {name} is used as it is written: {error}"),
+            Err(error) => tracing::warn!("setting {name} is left unresolved: {error}"),
         }
     }
     resolved
@@ -295,7 +295,7 @@ fn checks_rights(config: &Config) -> Result<bool, Error> {
             "callers log in with the cluster's users; remove {CREDENTIALS}"
         ))
     } else if config.get::<String>("connect.protocol")? != "sessioned" {
-        refusal("workers have to sign their requests; set connect.protocol=sessioned")
+        refusal("workers must sign their requests; set connect.protocol=sessioned")
     } else {
         Ok(true)
     }

@@ -74,7 +74,7 @@ impl Source {
 }
 
 /// The problem of a [`Source`] in another language.
-pub(crate) const OTHER_TYPE: &str = "the schema is in another language";
+pub(crate) const OTHER_TYPE: &str = "the schema has a different schema type";
 
 /// Returns a function that puts the name of a field before a problem.
 pub(crate) fn within(name: &str) -> impl Fn(String) -> String {

@@ -59,7 +59,7 @@ impl Budget {
         self.left = self
             .left
             .checked_sub(cost)
-            .ok_or("it is too large once it is written out")?;
+            .ok_or("it is too large when expanded")?;
         Ok(())
     }
 }

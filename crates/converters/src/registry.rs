@@ -191,7 +191,7 @@ impl Registry {
                 code: SCHEMA_NOT_FOUND,
                 ..
             }) => {
-                let problem = format!("it names schema {id}, which the registry does not have");
+                let problem = format!("it refers to schema {id}, which the registry does not have");
                 if !is_proven {
                     self.check_knows(known.as_deref(), &problem).await?;
                 }
@@ -201,7 +201,7 @@ impl Registry {
             // then blame the record for a schema of the wrong type.
             Ok(schema) if schema.text.is_empty() && schema.schema_type == SchemaType::Avro => {
                 let problem = format!(
-                    "the answer for schema {id} holds no schema; check schema.registry.url"
+                    "the response for schema {id} contains no schema; check schema.registry.url"
                 );
                 return Err(Error::retriable(problem));
             }
@@ -370,7 +370,7 @@ impl Registry {
         for _ in 0..self.retries_max {
             match call().await {
                 Err(failure) if is_transient(&failure) => {
-                    tracing::warn!("a converter asks again: {failure}")
+                    tracing::warn!("a converter is retrying a schema registry request: {failure}")
                 }
                 result => return result,
             }

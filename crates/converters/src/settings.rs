@@ -52,27 +52,27 @@ pub(crate) fn common() -> ConfigDef {
             .importance(Importance::High)
             .doc("Addresses of the schema registry's nodes."),
         word("basic.auth.credentials.source", &["URL", "USER_INFO"])
-            .doc("The place of the registry's password."),
+            .doc("The source of the registry's basic authentication credentials."),
         Setting::password("basic.auth.user.info")
             .optional()
-            .doc("The login, as user:password."),
+            .doc("The credentials, as user:password."),
         word("bearer.auth.credentials.source", &["STATIC_TOKEN"])
-            .doc("The place of the registry's token."),
+            .doc("The source of the registry's bearer token."),
         Setting::password("bearer.auth.token")
             .optional()
             .doc("A token for the registry."),
         Setting::int("max.retries")
             .default("3")
             .at_least(0)
-            .doc("Repeats of a call to a registry that is away."),
+            .doc("The number of retries when the registry is unavailable."),
         Setting::int("retries.wait.ms")
             .default("1000")
             .at_least(0)
-            .doc("The first pause; it doubles."),
+            .doc("The initial retry backoff, which doubles after each retry."),
         Setting::int("retries.max.wait.ms")
             .default("20000")
             .at_least(0)
-            .doc("The longest pause."),
+            .doc("The maximum retry backoff."),
         flag(
             "auto.register.schemas",
             true,
@@ -81,22 +81,22 @@ pub(crate) fn common() -> ConfigDef {
         flag(
             "normalize.schemas",
             false,
-            "Whether the registry normalizes them.",
+            "Whether the registry normalizes schemas.",
         ),
         flag(
             "use.latest.version",
             false,
-            "Whether records get the form of the subject's latest version.",
+            "Whether records are written with the subject's latest version.",
         ),
         flag(
             "latest.compatibility.strict",
             true,
-            "Whether that version must be able to read the data.",
+            "Whether the latest version must be able to read the data.",
         ),
         // With -1 the version never expires.
         Setting::int("latest.cache.ttl.sec")
             .default("-1")
-            .doc("Seconds for which that version is kept."),
+            .doc("Seconds for which the latest version is cached."),
         // A negative id chooses no schema.
         Setting::int("use.schema.id")
             .default("-1")
@@ -104,7 +104,7 @@ pub(crate) fn common() -> ConfigDef {
         flag(
             "id.compatibility.strict",
             true,
-            "Whether that schema must be able to read the data.",
+            "Whether the schema with that id must be able to read the data.",
         ),
         word(
             "subject.name.strategy.fallback.type",
@@ -114,7 +114,7 @@ pub(crate) fn common() -> ConfigDef {
         // The registry takes `-` for any cluster.
         Setting::string("subject.name.strategy.kafka.cluster.id")
             .default("-")
-            .doc("The cluster whose associations count."),
+            .doc("The cluster whose associations apply."),
         flag(
             "ignore.default.for.nullables",
             false,
@@ -209,7 +209,7 @@ pub(crate) fn review(defined: &ConfigDef, config: &Config) -> Result<(), Error> 
         }
         if begins(name, REFUSED) {
             let advice = if name.starts_with("ssl.") {
-                "put schema.registry. before it"
+                "prefix it with schema.registry."
             } else {
                 "remove it"
             };
@@ -227,10 +227,10 @@ pub(crate) fn review(defined: &ConfigDef, config: &Config) -> Result<(), Error> 
         let edits_max = 2;
         if let Some(meant) = of_part.or_else(|| nearest(&plain, names(), edits_max)) {
             return Err(Error::config(format!(
-                "{name} is no setting of the converter; did you mean {meant}?"
+                "{name} is not a setting of the converter; did you mean {meant}?"
             )));
         }
-        tracing::warn!("{name} is no setting of the converter and has no effect");
+        tracing::warn!("{name} is not a setting of the converter and has no effect");
     }
     Ok(())
 }

@@ -81,7 +81,7 @@ impl Call {
                 .await
                 .map_err(|status| match status {
                     StatusCode::PAYLOAD_TOO_LARGE => {
-                        Problem::new(413, format!("The body has more than {bytes_max} bytes"))
+                        Problem::new(413, format!("The request body exceeds {bytes_max} bytes"))
                     }
                     status => status.into(),
                 })?;

@@ -224,10 +224,13 @@ impl Config {
                 self.client.set(own, value).map_err(shown)?
             }
             ("producer" | "consumer", own) if is_shared(own) => {
-                return Err(format!("write client.{own}"));
+                return Err(format!("use client.{own} instead"));
             }
             ("producer", "transactional.id") | ("consumer", "group.id" | "group.instance.id") => {
-                return Err("callers cannot share it".to_owned());
+                return Err(
+                    "it cannot be set for the whole proxy, because callers cannot share it"
+                        .to_owned(),
+                );
             }
             ("producer", own) if ProducerConfig::names().contains(&own) => {
                 ProducerConfig::default().set(own, value).map_err(shown)?;

@@ -172,7 +172,10 @@ pub(crate) async fn subscribe(call: Call, body: Body) -> Result<Response> {
             // Only a pattern that takes linear time is safe from a caller.
             let linear = pattern.to_whole_regex();
             let linear = linear.ok_or_else(|| {
-                Problem::new(422, "topic_pattern may not look around or refer back")
+                Problem::new(
+                    422,
+                    "topic_pattern must not use lookaround or backreferences",
+                )
             })?;
             instance.change_source(Source::Pattern(Arc::new(move |topic| {
                 linear.is_match(topic)
@@ -310,7 +313,12 @@ pub(crate) async fn commit(call: Call, body: Body) -> Result<Response> {
             instance.acknowledge();
             instance.consumer.commit().await?;
         }
-        _ => return Err(Problem::new(422, "A commit has offsets, or no body")),
+        _ => {
+            return Err(Problem::new(
+                422,
+                "A commit request must contain offsets, or have no body",
+            ));
+        }
     }
     ok(&json!([]))
 }
@@ -335,7 +343,10 @@ pub(crate) async fn seek(call: Call, body: Body) -> Result<Response> {
         partitions: None,
     } = call.required(body).await?
     else {
-        return Err(Problem::new(422, "A seek has offsets or timestamps"));
+        return Err(Problem::new(
+            422,
+            "A seek request must contain offsets or timestamps",
+        ));
     };
 
     let mut starts = Vec::new();
@@ -343,9 +354,9 @@ pub(crate) async fn seek(call: Call, body: Body) -> Result<Response> {
         starts.push((place.partition()?, StartAt::Offset(place.offset(0)?)));
     }
     for place in timestamps.unwrap_or_default() {
-        let time = place
-            .timestamp
-            .ok_or_else(|| Problem::new(422, "A timestamp has the form 2030-01-02T03:04:05Z"))?;
+        let time = place.timestamp.ok_or_else(|| {
+            Problem::new(422, "A timestamp must have the form 2030-01-02T03:04:05Z")
+        })?;
         starts.push((
             place.partition()?,
             StartAt::Timestamp(time.as_millisecond().max(0)),

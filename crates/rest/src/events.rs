@@ -155,9 +155,9 @@ impl Events {
         for (index, end) in ends {
             // A time after the last record has no offset, so that partition starts at its end.
             let start = starts.get(&index).copied().flatten().or(end);
-            self.offsets
-                .entry(index)
-                .or_insert(start.ok_or_else(|| Problem::new(RETRIABLE, "A partition has no end"))?);
+            self.offsets.entry(index).or_insert(start.ok_or_else(|| {
+                Problem::new(RETRIABLE, "The end offset of a partition is not available")
+            })?);
         }
 
         // `resumed` is empty unless an id was given, and `starts` then has the log start offsets.
@@ -180,7 +180,7 @@ impl Events {
         let unknown = || {
             Problem::new(
                 400,
-                "from is latest, earliest, a time such as 2030-01-02T03:04:05Z, or an event's id",
+                "from must be latest, earliest, a time such as 2030-01-02T03:04:05Z, or an event's id",
             )
         };
         let (topic_id, list) = id.split_once('/').ok_or_else(unknown)?;
@@ -199,7 +199,7 @@ impl Events {
         } else {
             Err(Problem::new(
                 410,
-                "The event's id is from another topic, or from an earlier one of this name",
+                "The event's id is from another topic, or from an earlier topic with this name",
             ))
         }
     }

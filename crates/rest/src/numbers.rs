@@ -25,7 +25,7 @@ pub(crate) fn optional<'d, D: Deserializer<'d>, T: FromStr>(
     };
     let unfit = |_| {
         D::Error::custom(format!(
-            "{text:.100} is not a whole number in the allowed range"
+            "{text:.100} is not an integer in the allowed range"
         ))
     };
     whole.parse().map(Some).map_err(unfit)

@@ -49,7 +49,7 @@ pub enum ServerError {
     #[error(transparent)]
     Registry(#[from] klamm_serdes::ConfigError),
     /// The settings of the producers do not go together.
-    #[error("a producer setting of the REST proxy: {0}")]
+    #[error("invalid producer setting for the REST proxy: {0}")]
     Producer(#[from] klamm_client::ConfigError),
 }
 

@@ -62,7 +62,7 @@ impl Users {
 
         match (config.has_logins, own) {
             (None, Some(name)) => {
-                let choice = "set it to none to give its rights to everybody, or to callers";
+                let choice = "set it to none to give its permissions to everyone, or to callers";
                 Err(SettingError::new(
                     AUTHENTICATION,
                     format!("client.{name} is the proxy's own login; {choice}"),

@@ -145,8 +145,9 @@ impl Subjects {
                 Some(header) => message_of(&file, header),
                 None => message_of(&file, &mut bytes),
             };
-            let message =
-                message.ok_or_else(|| unfit("its message indexes name no message".to_owned()))?;
+            let message = message.ok_or_else(|| {
+                unfit("its message indexes do not match any message in the schema".to_owned())
+            })?;
             self.admit(Some(message.full_name()))?;
 
             if !self.rules.checks_content {
@@ -260,5 +261,5 @@ async fn number_of(client: &Client, guid: Guid) -> Result<String, Error> {
 fn listed(answer: &Value) -> Result<&Vec<Value>, Error> {
     answer
         .as_array()
-        .ok_or_else(|| Error::Unreachable("its answer is not a list".to_owned()))
+        .ok_or_else(|| Error::Unreachable("its response is not a list".to_owned()))
 }

@@ -139,7 +139,7 @@ class Capture(Case):
             CREATE SCHEMA hr; CREATE TABLE hr.users (keyless int); REVOKE SELECT ON users FROM test;
             GRANT SELECT (id) ON users TO test""")
         filters = {"table.include.list": ".*users", "schema.include.list": "public", "column.include.list": ".*id"}
-        with self.assertRaisesRegex(ValueError, "does not obey column.mask"):
+        with self.assertRaisesRegex(ValueError, "does not support column.mask"):
             self.worker.put("users", capture(self.db, "users"), {"column.mask.with.8.chars": "public.users.card"})
         self.worker.put("users", capture(self.db, "users"), filters)
         becomes(lambda: [event["after"] for event in self.broker.events("db.public.users")], [{"id": 1}])

@@ -277,5 +277,5 @@ class BehindKlamm(unittest.TestCase):
         worker.port, worker.address = int(own.partition(":")[2]), own
         worker.command = worker.prepare()
         worker.start()
-        with self.assertRaisesRegex(OSError, "names a worker of Klamm"):
+        with self.assertRaisesRegex(OSError, "points to a Klamm worker"):
             run(KLAMM, "connect", "list", "--url", own)

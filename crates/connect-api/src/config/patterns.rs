@@ -24,7 +24,7 @@ pub(crate) fn setting(name: &str) -> Setting {
 pub fn whole(pattern: &str) -> Result<Regex, Error> {
     let refused = || {
         Error::config(format!(
-            "{pattern} has look-around or the like, which is not supported here"
+            "{pattern} uses lookaround or a similar construct, which is not supported here"
         ))
     };
     Pattern::new(pattern)?.to_whole_regex().ok_or_else(refused)

@@ -141,7 +141,7 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
             Some(rule) => (
                 rule.harm,
                 format!(
-                    "this connector does not obey {name} as it is set; {}",
+                    "this connector does not support {name} as configured; {}",
                     rule.advice
                 ),
             ),
@@ -150,7 +150,7 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
             None => match resembled(name, defined, rules) {
                 None => (
                     Harm::Unknown,
-                    format!("{name} is no setting of this connector and has no effect"),
+                    format!("{name} is not a setting of this connector and has no effect"),
                 ),
                 Some(meant) => {
                     let hides = meant == TRANSFORMS
@@ -158,7 +158,7 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
                     let harm = if hides { Harm::Exposes } else { Harm::Misleads };
                     (
                         harm,
-                        format!("{name} is no setting of this connector; did you mean {meant}?"),
+                        format!("{name} is not a setting of this connector; did you mean {meant}?"),
                     )
                 }
             },

@@ -20,9 +20,7 @@ impl SinkConnector for FileStreamSink {
     type Task = Task;
 
     fn config() -> ConfigDef {
-        ConfigDef::new().define(file_setting(
-            "File to append to; standard output if there is none.",
-        ))
+        ConfigDef::new().define(file_setting("File to append to; standard output if unset."))
     }
 
     async fn start(config: Config, _: SinkConnectorContext) -> Result<Self, Error> {

@@ -30,9 +30,7 @@ impl SourceConnector for FileStreamSource {
 
     fn config() -> ConfigDef {
         ConfigDef::new()
-            .define(file_setting(
-                "File to follow; standard input if there is none.",
-            ))
+            .define(file_setting("File to follow; standard input if unset."))
             .define(
                 Setting::string("topic")
                     .non_empty()
@@ -43,7 +41,7 @@ impl SourceConnector for FileStreamSource {
                 Setting::int("batch.size")
                     .default("2000")
                     .importance(Importance::Low)
-                    .doc("Most lines in one poll."),
+                    .doc("The maximum number of lines per poll."),
             )
     }
 

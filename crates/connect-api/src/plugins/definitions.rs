@@ -69,7 +69,7 @@ fn identity() -> Vec<Setting> {
             .at_least(1)
             .importance(High)
             .shown(COMMON, 4, Width::Short, "Tasks max")
-            .doc("The most tasks that may share the work."),
+            .doc("The maximum number of tasks."),
         Setting::boolean("tasks.max.enforce")
             .default("true")
             .importance(Low)
@@ -91,7 +91,7 @@ fn converter(label: &str, order: i32) -> Vec<Setting> {
                 &format!("{label} converter class"),
             )
             .doc(format!(
-                "The format of {part}s in topics, in place of the worker's."
+                "The format of {part}s in topics. Overrides the worker's converter."
             )),
         version(&format!("{part}.converter.plugin.version"))
             .importance(Low)
@@ -140,7 +140,7 @@ fn errors() -> Vec<Setting> {
             .default("none")
             .one_of(&["none", "all"])
             .shown(ERRORS, 3, Width::Short, "Error Tolerance")
-            .doc("With none a bad record fails the task, with all it is skipped."),
+            .doc("With none, a bad record fails the task. With all, it is skipped."),
         Setting::boolean("errors.log.enable")
             .default("false")
             .shown(ERRORS, 4, Width::Short, "Log Errors")
@@ -148,7 +148,7 @@ fn errors() -> Vec<Setting> {
         Setting::boolean("errors.log.include.messages")
             .default("false")
             .shown(ERRORS, 5, Width::Short, "Log Error Details")
-            .doc("Whether the log shows the record too."),
+            .doc("Whether the record is included in the error log."),
     ]
 }
 
@@ -160,23 +160,23 @@ fn source() -> Vec<Setting> {
         word("exactly.once.support", &["REQUIRED", "REQUESTED"])
             .default("requested")
             .shown(EXACTLY_ONCE, 2, Width::Short, "Exactly once support")
-            .doc("With required, the connector is refused unless it delivers exactly once."),
+            .doc("With required, the connector is rejected unless it delivers exactly once."),
         word("transaction.boundary", &["INTERVAL", "POLL", "CONNECTOR"])
             .default("poll")
             .shown(EXACTLY_ONCE, 3, Width::Short, "Transaction Boundary")
-            .doc("A transaction ends after each poll, after an interval, or when the connector says."),
+            .doc("A transaction ends after each poll, after an interval, or as the connector defines."),
         Setting::long("transaction.boundary.interval.ms")
             .optional()
             .at_least(0)
             .importance(Low)
             .shown(EXACTLY_ONCE, 4, Width::Short, "Transaction boundary interval")
-            .doc("The length of a transaction, in place of offset.flush.interval.ms."),
+            .doc("The transaction interval. Overrides offset.flush.interval.ms."),
         Setting::string("offsets.storage.topic")
             .optional()
             .non_empty()
             .importance(Low)
             .shown("offsets.topic", 1, Width::Long, "Offsets topic")
-            .doc("A topic for this connector's offsets alone."),
+            .doc("A separate topic for this connector's offsets."),
     ]
 }
 
@@ -192,11 +192,11 @@ fn sink() -> Vec<Setting> {
             .default("")
             .importance(High)
             .shown(COMMON, 4, Width::Long, "Topics regex")
-            .doc("A regular expression for the topics to consume, in place of topics."),
+            .doc("A regular expression for the topics to consume, as an alternative to topics."),
         Setting::string("errors.deadletterqueue.topic.name")
             .default("")
             .shown(ERRORS, 6, Width::Medium, "Dead Letter Queue Topic Name")
-            .doc("The topic that gets bad records as they were read."),
+            .doc("The dead-letter topic, which receives failed records unchanged."),
         Setting::short("errors.deadletterqueue.topic.replication.factor")
             .default("3")
             .shown(
@@ -205,12 +205,12 @@ fn sink() -> Vec<Setting> {
                 Width::Medium,
                 "Dead Letter Queue Topic Replication Factor",
             )
-            .doc("Replicas of that topic, if it has to be created."),
+            .doc("The replication factor of the dead-letter topic, if it has to be created."),
         Setting::boolean("errors.deadletterqueue.context.headers.enable")
             .default("false")
             .shown(ERRORS, 8, Width::Medium, "Enable Error Context Headers")
             .doc(
-                "Whether dead letters get __connect.errors.* headers with their origin and error.",
+                "Whether dead-letter records get __connect.errors.* headers with their origin and error.",
             ),
     ]
 }
@@ -226,7 +226,7 @@ pub fn for_any_transform() -> ConfigDef {
         .define(
             Setting::boolean("negate")
                 .default("false")
-                .doc("Whether the other records are transformed instead."),
+                .doc("Whether the predicate is negated."),
         )
 }
 

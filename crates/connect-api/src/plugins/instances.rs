@@ -58,7 +58,7 @@ impl Plugin {
             format!("did you mean {meant}?")
         });
         Err(Error::config(format!(
-            "{name} is no setting of {}; {advice}",
+            "{name} is not a setting of {}; {advice}",
             self.class()
         )))
     }

@@ -5,7 +5,7 @@ use klamm_client::{Admin, ConfigResource, IsolationLevel, OffsetSpec, TopicParti
 use super::Offsets;
 use crate::{Context, Error};
 
-const FAILED: &str = "could not look up the starts of the partitions";
+const FAILED: &str = "could not look up the partitions' start offsets";
 
 /// Returns the start of each of these partitions that has lost records before it.
 pub(super) async fn find(admin: &Admin, partitions: &[TopicPartition]) -> Result<Offsets, Error> {

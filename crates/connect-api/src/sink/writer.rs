@@ -89,13 +89,13 @@ fn with_common_settings(definition: ConfigDef) -> ConfigDef {
             Setting::int("batch.size")
                 .default("1000")
                 .at_least(1)
-                .doc("Most records in one write."),
+                .doc("The maximum number of records per write."),
         )
         .define(
             Setting::long("write.timeout.ms")
                 .default("60000")
                 .at_least(1)
-                .doc("Time for one write."),
+                .doc("The timeout for one write."),
         )
         .define(
             Setting::int("max.retries")
@@ -107,7 +107,7 @@ fn with_common_settings(definition: ConfigDef) -> ConfigDef {
             Setting::long("retry.backoff.ms")
                 .default("500")
                 .at_least(1)
-                .doc("First pause; each further one is twice as long."),
+                .doc("The initial retry backoff, which doubles after each retry."),
         )
 }
 
@@ -179,7 +179,7 @@ impl<W: Writer> WriterTask<W> {
         while !rest.is_empty() {
             let batch = first_batch(rest, count);
             let late =
-                |_| Error::retriable("the destination did not answer within write.timeout.ms");
+                |_| Error::retriable("the destination did not respond within write.timeout.ms");
             match tokio::time::timeout(state.timeout, writer.write(batch))
                 .await
                 .map_err(late)?

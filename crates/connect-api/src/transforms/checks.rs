@@ -5,7 +5,7 @@ use crate::config::{Importance, Setting};
 pub(crate) fn null_replacement() -> Setting {
     Setting::boolean("replace.null.with.default")
         .default("true")
-        .doc("A null takes the default of its schema, if that has one.")
+        .doc("Whether a null is replaced with its schema's default value, if there is one.")
 }
 
 pub(crate) fn one_of_any_case(setting: Setting, values: &'static [&'static str]) -> Setting {

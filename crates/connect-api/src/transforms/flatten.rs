@@ -19,7 +19,7 @@ impl PartTransform for Flatten {
         ConfigDef::new().define(
             Setting::string("delimiter")
                 .default(".")
-                .doc("Text between the steps of a path."),
+                .doc("The delimiter between the field names in a path."),
         )
     }
 

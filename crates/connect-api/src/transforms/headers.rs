@@ -87,7 +87,7 @@ impl PartTransform for HeaderFrom {
         ConfigDef::new()
             .define(list("fields").doc("Fields that become headers."))
             .define(list("headers").doc("One header name for each field."))
-            .define(operation.doc("With move the fields are removed, with copy they stay."))
+            .define(operation.doc("With move, the fields are removed. With copy, they are kept."))
             .define(null_replacement())
     }
 

@@ -10,7 +10,7 @@ use crate::config::Settings;
 const SIGNALS: &str = "signal.consumer.";
 const LOGIN: &str = "sasl.jaas.config";
 const PROTOCOL: &str = "security.protocol";
-const EXPOSES: &str = "it could expose the worker's login or files";
+const EXPOSES: &str = "it could expose the worker's credentials or files";
 
 /// Client settings that change neither where the worker's login is sent, nor which files or resources are used.
 const HARMLESS: &[&str] = &[
@@ -68,7 +68,7 @@ pub(crate) fn danger(name: &str, value: &str, settings: &Settings) -> Option<&'s
     match own {
         // Another login is harmless, since the connector's topics are checked all the same.
         LOGIN if is_only_a_login(value) => None,
-        LOGIN => Some("it is no login module with only a password or a client's secret"),
+        LOGIN => Some("it is not a login module that uses only a password or a client secret"),
         _ => (!HARMLESS.contains(&own)).then_some(EXPOSES),
     }
 }
@@ -91,7 +91,7 @@ fn danger_of_signals_protocol(protocol: &str, settings: &Settings) -> Option<&'s
         .get(&format!("{SIGNALS}{LOGIN}"))
         .and_then(|text| jaas::parse(text).ok());
     (logs_in && modules.unwrap_or_default().is_empty()).then_some(
-        "the consumer could take the worker's login; set signal.consumer.sasl.jaas.config",
+        "the consumer could use the worker's credentials; set signal.consumer.sasl.jaas.config",
     )
 }
 

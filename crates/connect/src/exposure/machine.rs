@@ -103,14 +103,14 @@ pub(crate) fn reach(
             let setting = MONGODB_URLS.into_iter().find(names_file)?;
             Some(Reach {
                 setting,
-                reason: "tlsCAFile names a file; use the setting for a trust store instead",
+                reason: "tlsCAFile refers to a file; use the trust store setting instead",
             })
         }
         _ if SQL.contains(&class) => reach_of_sql(text(URL), settings, is_set),
         // Any other URL may name a folder of the machine.
         "object-sink" if !text("store.url").starts_with("s3://") => Some(Reach {
             setting: "store.url",
-            reason: "it names no bucket",
+            reason: "it does not specify a bucket",
         }),
         "object-sink" | "io.confluent.connect.s3.S3SinkConnector" => {
             (!has_own_keys).then_some(Reach {
@@ -136,7 +136,7 @@ fn reach_of_sql(url: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -
     else {
         return Some(Reach {
             setting: URL,
-            reason: "it names a file, a socket, or no server of PostgreSQL or MySQL",
+            reason: "it refers to a file or a socket, or not to a PostgreSQL or MySQL server",
         });
     };
 

@@ -22,8 +22,8 @@ impl Opened {
     /// Returns the refusal, which does not show the variable's value.
     pub(crate) fn message(&self) -> String {
         format!(
-            "The variable in {} has a value that needs further rights, because {}. Correct that value, or write it \
-             into the connector's settings. If only administrators can change such values, give the workers \
+            "The variable in {} has a value that requires additional permissions, because {}. Correct that value, or \
+             write it into the connector's settings. If only administrators can change such values, give the workers \
              {TRUSTS_VARIABLES}=true",
             self.setting, self.reason
         )

@@ -71,7 +71,7 @@ impl Membership {
                 return error;
             }
 
-            tracing::info!("joining the group again: {error}");
+            tracing::info!("rejoining the group: {error}");
             if Instant::now() >= self.expires && self.herder.role.borrow().leader_url.is_some() {
                 tracing::warn!(
                     "stopping all connectors and tasks until the worker is in its group again: {error}"

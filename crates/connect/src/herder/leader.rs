@@ -199,7 +199,7 @@ impl Lead<'_> {
         let mut bytes = vec![0; 32];
         SystemRandom::new()
             .fill(&mut bytes)
-            .map_err(|_| Error::new("the system gives no random numbers"))?;
+            .map_err(|_| Error::new("the system's random number generator failed"))?;
         self.write(&[session_key_record(&SessionKey {
             bytes,
             created_ms: now_ms(),

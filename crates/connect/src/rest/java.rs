@@ -49,8 +49,9 @@ impl<'r> Java<'r> {
             return Ok(None);
         };
         if request.header(RELAY_HEADER).is_some() {
-            let message =
-                format!("{JAVA_WORKER} names a worker of Klamm, and must name one of Kafka");
+            let message = format!(
+                "{JAVA_WORKER} points to a Klamm worker, but must point to an Apache Kafka worker"
+            );
             return Err(Refusal::new(508, message));
         }
         Ok(Some(Self { request, worker }))
@@ -303,11 +304,15 @@ impl<'r> Java<'r> {
                 StatusCode::CONFLICT | StatusCode::INTERNAL_SERVER_ERROR => {
                     Refusal::new(status.as_u16(), text)
                 }
-                _ => Refusal::new(502, format!("The Java worker answered {status}: {text}")),
+                _ => Refusal::new(502, format!("The Java worker returned {status}: {text}")),
             });
         }
-        serde_json::from_value(body)
-            .map_err(|_| Refusal::new(502, "The Java worker's answer is not that of Kafka Connect"))
+        serde_json::from_value(body).map_err(|_| {
+            Refusal::new(
+                502,
+                "The Java worker's response is not a Kafka Connect response",
+            )
+        })
     }
 
     async fn call(

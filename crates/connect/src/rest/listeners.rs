@@ -55,7 +55,7 @@ impl Listeners {
         let advertised = candidates
             .min_by_key(|listener| listener.scheme)
             .ok_or_else(|| {
-                Error::config("listeners has none to advertise; see rest.advertised.listener")
+                Error::config("there is no listener to advertise; see rest.advertised.listener")
             })?;
 
         let advertised_host = match config.get("rest.advertised.host.name")? {

@@ -173,13 +173,13 @@ impl Request {
         let body = match BODIES.read(body, BODY_BYTES_MAX).await {
             Ok((body, _turn)) => body.into(),
             Err(StatusCode::REQUEST_TIMEOUT) => {
-                return error(408, "The request's body came too slowly");
+                return error(408, "Timed out reading the request body");
             }
             Err(_) => {
                 return error(
                     413,
                     &format!(
-                        "The request's body is incomplete or larger than {BODY_BYTES_MAX} bytes"
+                        "The request body is incomplete or larger than {BODY_BYTES_MAX} bytes"
                     ),
                 );
             }

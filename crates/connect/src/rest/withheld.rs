@@ -38,14 +38,16 @@ pub(super) fn offsets(connector: &str) -> Refusal {
     let right = by_name(DescribeConfigs, connector);
     Refusal::new(
         403,
-        format!("User is denied these offsets, which can quote records. They take {right}"),
+        format!(
+            "User is denied these offsets, which may contain record data. Viewing them requires {right}"
+        ),
     )
 }
 
 /// Returns the text that stands for a message.
 pub(super) fn note(connector: &str) -> String {
     let right = by_name(DescribeConfigs, connector);
-    format!("{HIDDEN} The message can quote records. It takes {right}")
+    format!("{HIDDEN} The message may contain record data. Viewing it requires {right}")
 }
 
 fn hide_messages(connector: &str, value: &mut Value) {

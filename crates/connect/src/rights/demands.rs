@@ -77,7 +77,7 @@ pub(super) fn of_variables(written: &Settings, providers: &[String]) -> Vec<Dema
             demand(secret(variable));
             if DECIDING.contains(&name.as_str()) {
                 demand(Need::Administrator(
-                    "its value decides which rights are needed, and a variable can change",
+                    "its value determines which permissions are required, and a variable can change",
                 ));
             }
         }

@@ -191,7 +191,9 @@ pub(crate) fn refuse_placeholders(written: &Settings) -> Result<(), Refusal> {
 fn without_secret(name: &str) -> Lack {
     Lack {
         setting: name.to_owned(),
-        message: format!("{HIDDEN} stands for no stored secret here; write the value itself"),
+        message: format!(
+            "{HIDDEN} does not refer to a stored secret here; provide the actual value"
+        ),
     }
 }
 

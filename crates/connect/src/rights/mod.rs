@@ -249,7 +249,7 @@ impl Rights {
         if demands.len() > DEMANDS_MAX {
             return Err(Refusal::new(
                 400,
-                format!("The settings name more than {DEMANDS_MAX} topics and secrets"),
+                format!("The settings refer to more than {DEMANDS_MAX} topics and secrets"),
             ));
         }
 
@@ -294,7 +294,7 @@ impl Rights {
             }
             // A connector without `klamm.topics` may use every topic, which the empty prefix stands for.
             Need::Prefix(operation, prefix) if prefix.is_empty() => Some(format!(
-                "User is denied operation {} on all topics. Name the connector's topics here, such as \
+                "User is denied operation {} on all topics. Specify the connector's topics here, such as \
                  {TOPIC_SCOPE}=shop.*",
                 operation.name()
             )),

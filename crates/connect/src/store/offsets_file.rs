@@ -36,7 +36,7 @@ impl OffsetsFile {
         let path = std::path::absolute(path)?;
         let lock = File::create(path.with_added_extension("lock"))?;
         lock.try_lock()
-            .context("another worker uses it; set offset.storage.file.filename")?;
+            .context("it is in use by another worker; set offset.storage.file.filename")?;
 
         let bytes = if path.try_exists()? {
             fs::read(&path)?

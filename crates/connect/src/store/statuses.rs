@@ -178,7 +178,7 @@ impl StatusStore {
             return self.state.send_modify(|state| state.apply(&key, value));
         };
         if let Err(error) = log.send(None, &(key, value)).await {
-            tracing::error!("a status is lost: {error}");
+            tracing::error!("could not write a status update: {error}");
         }
     }
 }

@@ -102,7 +102,7 @@ impl Findings {
             }
             if !found.errors.is_empty() && !changed.contains(&found.name) {
                 found.errors = vec![format!(
-                    "{} is not valid; the reason is hidden, because it can quote a stored secret",
+                    "{} is not valid; the reason is hidden, because it may contain a stored secret",
                     found.name
                 )];
             }

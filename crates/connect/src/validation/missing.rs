@@ -4,7 +4,7 @@
 const KNOWN: &[(&[&str], &str)] = &[
     (
         &["io.confluent.connect.s3.source."],
-        "Klamm lacks a source for S3, and has Confluent's S3 sink",
+        "Klamm has no S3 source connector, only an equivalent of Confluent's S3 sink",
     ),
     (
         &["io.debezium.connector.mongodb.transforms."],
@@ -18,14 +18,15 @@ const KNOWN: &[(&[&str], &str)] = &[
             "io.debezium.connector.informix.",
             "io.debezium.connector.vitess.",
         ],
-        "Klamm lacks change capture for this database, and has it for PostgreSQL, MySQL, MariaDB and MongoDB",
+        "Klamm does not support change data capture for this database. It supports PostgreSQL, MySQL, MariaDB and \
+         MongoDB",
     ),
     (
         &[
             "io.debezium.transforms.Filter",
             "io.debezium.transforms.ContentBasedRouter",
         ],
-        "Klamm lacks the engine for this transform's scripts. It has Kafka's Filter with its predicates, and \
+        "Klamm has no script engine for this transform. It has Kafka's Filter with its predicates, and \
          route.by.field of ExtractNewRecordState",
     ),
     (
@@ -34,7 +35,7 @@ const KNOWN: &[(&[&str], &str)] = &[
     ),
     (
         &["io.confluent.connect.transforms.Filter"],
-        "Klamm lacks conditions in JSONPath. It has Kafka's Filter with its predicates",
+        "Klamm does not support JSONPath conditions. It has Kafka's Filter with its predicates",
     ),
     (
         &[
@@ -82,7 +83,9 @@ mod tests {
                 .unwrap()
                 .to_string()
         };
-        assert!(refusal("io.debezium.connector.oracle.OracleConnector").contains("change capture"));
+        assert!(
+            refusal("io.debezium.connector.oracle.OracleConnector").contains("change data capture")
+        );
         assert!(
             refusal("org.apache.iceberg.connect.IcebergSinkConnector").contains("iceberg-sink")
         );

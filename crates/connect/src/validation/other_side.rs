@@ -37,7 +37,7 @@ pub(crate) async fn check(
     let problems = match timeout(CHECK_TIMEOUT, checking).await {
         Ok(checked) => checked.unwrap_or_else(|error| vec![Problem::error(error.to_string())]),
         Err(_) => vec![Problem::error(format!(
-            "the other side gave no answer in {CHECK_TIMEOUT:?}"
+            "the external system did not respond within {CHECK_TIMEOUT:?}"
         ))],
     };
 

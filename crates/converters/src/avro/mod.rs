@@ -72,7 +72,7 @@ impl Format for AvroFormat {
             flag(
                 "scrub.invalid.names",
                 false,
-                "Whether names that Avro forbids are changed.",
+                "Whether names that are invalid in Avro are sanitized.",
             ),
             flag(
                 "allow.optional.map.keys",

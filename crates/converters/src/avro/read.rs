@@ -11,7 +11,7 @@ use crate::format::within;
 use crate::limits::{Budget, VALUE_BYTES};
 use crate::values::{from_bytes, from_integer, inner, union_of};
 
-const DAMAGED: &str = "the bytes do not fit the schema";
+const DAMAGED: &str = "the data does not match the schema";
 
 pub(super) struct Decoder<'a> {
     avro: &'a Avro,

@@ -74,7 +74,7 @@ impl Encoder<'_> {
                 let index =
                     find(text).or_else(|| find(default.as_ref().filter(|_| self.is_projection)?));
                 self.out.put_long(
-                    index.ok_or_else(|| format!("it is no symbol of {}", of.name))? as i64,
+                    index.ok_or_else(|| format!("it is not a symbol of {}", of.name))? as i64,
                 );
             }
             (Kind::Array(of), Value::Array(items)) => {
@@ -108,7 +108,7 @@ impl Encoder<'_> {
                     .is_some()
             }) {
                 return Err(format!(
-                    "the registered schema has no record {name} in this place"
+                    "the registered schema has no record {name} at this position"
                 ));
             }
         }

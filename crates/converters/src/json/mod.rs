@@ -78,17 +78,17 @@ impl Format for JsonFormat {
             flag(
                 "json.fail.unknown.properties",
                 true,
-                "Whether a property that the schema lacks is refused.",
+                "Whether properties that are not in the schema are rejected.",
             ),
             flag(
                 "rounding.enabled",
                 false,
-                "Whether numbers are rounded to a double instead of refused.",
+                "Whether numbers are rounded to a double instead of rejected.",
             ),
             flag(
                 "ignore.modern.dialects",
                 false,
-                "Has no effect: all drafts are read alike.",
+                "Has no effect: all drafts are read the same way.",
             ),
             only("json.indent.output", &["false"]),
         ])
@@ -174,7 +174,7 @@ impl Format for JsonFormat {
             .zip(schema.as_ref())
             .is_some_and(|(own, latest)| has_other_scale(own, latest))
         {
-            return Err("a decimal has another scale in the latest version".to_owned());
+            return Err("a decimal has a different scale in the latest version".to_owned());
         }
         Ok(Known {
             schema,

@@ -60,7 +60,7 @@ impl Decoder<'_> {
                 (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, Level::Number(digits)) => {
                     from_integer(
                         schema,
-                        integer(digits).ok_or("the number is no integer of 64 bits")?,
+                        integer(digits).ok_or("the number is not a 64-bit integer")?,
                     )?
                 }
                 (kind @ (Type::Float32 | Type::Float64), Level::Number(digits)) => {
@@ -227,7 +227,7 @@ impl Decoder<'_> {
                 return Ok(union_of(schema, index, value));
             }
         }
-        Err("it fits none of the alternatives".to_owned())
+        Err("it matches none of the alternatives".to_owned())
     }
 
     fn contradicts(&self, alternative: &Schema, members: &Members<'_>) -> bool {

@@ -58,8 +58,9 @@ fn wrappers(schema: &Schema) -> Result<Described, String> {
         .iter()
         .any(|(name, ..)| schema.name() == Some(name));
     let name = scalar(schema.kind()).filter(|_| !is_logical).map(wrapper);
-    let name = name
-        .ok_or("Protobuf holds an array, a map, a decimal or a time only as a field of a struct")?;
+    let name = name.ok_or(
+        "Protobuf supports an array, a map, a decimal or a time only as a field of a struct",
+    )?;
 
     let messages = WRAPPERS.map(|(name, of)| {
         format!(
@@ -226,9 +227,11 @@ impl Describer<'_> {
         }
 
         let name = match schema.kind() {
-            Type::Array => return Err("Protobuf has no arrays of arrays".to_owned()),
+            Type::Array => return Err("Protobuf does not support arrays of arrays".to_owned()),
             Type::Map => entry_name(&self.last_name(schema)?),
-            _ if is_union(schema) => return Err("Protobuf has no arrays of oneofs".to_owned()),
+            _ if is_union(schema) => {
+                return Err("Protobuf does not support arrays of oneofs".to_owned());
+            }
             _ => self.last_name(schema).map(|name| {
                 // A nested type must not have the name of a field of the same message.
                 if name == field {

@@ -84,9 +84,9 @@ pub(super) fn value(
             .unwrap_or(0)
     };
     let ms = |nanos: i64| match nanos % NANOS_PER_MS {
-        1.. if !rounds => {
-            Err("Connect's times have only milliseconds; rounding.enabled=true cuts off the rest")
-        }
+        1.. if !rounds => Err(
+            "Connect's time types have millisecond precision; rounding.enabled=true truncates finer values",
+        ),
         _ => Ok((0..1000 * NANOS_PER_MS)
             .contains(&nanos)
             .then_some(nanos / NANOS_PER_MS)),
@@ -116,7 +116,9 @@ pub(super) fn value(
             ms.filter(|ms| is_valid && *ms <= DAY_MS).map(Value::Time)
         }
         Some(FINE_TIME) if number(4) % 1000 != 0 && !rounds => {
-            return Err("the time has nanoseconds; rounding.enabled=true cuts them off".to_owned());
+            return Err(
+                "the time has nanoseconds; rounding.enabled=true truncates them".to_owned(),
+            );
         }
         // This type counts the microseconds since midnight.
         Some(FINE_TIME) => {

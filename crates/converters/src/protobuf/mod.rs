@@ -98,7 +98,7 @@ impl Format for ProtobufFormat {
             flag(
                 "wrapper.for.nullables",
                 false,
-                "Whether they are wrapper messages, to the same end.",
+                "Whether optional fields use wrapper messages, so that null stays null.",
             ),
             flag(
                 "optional.for.proto2",
@@ -134,7 +134,7 @@ impl Format for ProtobufFormat {
             flag(
                 "scrub.invalid.names",
                 false,
-                "Whether names that Protobuf forbids are changed.",
+                "Whether names that are invalid in Protobuf are sanitized.",
             ),
             flag(
                 "klamm.fine.times",
@@ -144,12 +144,12 @@ impl Format for ProtobufFormat {
             flag(
                 "rounding.enabled",
                 false,
-                "Whether times are cut to milliseconds instead of refused.",
+                "Whether times are truncated to milliseconds instead of rejected.",
             ),
             flag(
                 "klamm.fail.unknown.fields",
                 true,
-                "Whether a field that a record's schema lacks makes it bad.",
+                "Whether a record with a field that is not in its schema is rejected.",
             ),
             only("skip.known.types", &["true"]),
             only("schema.format", &[]),
@@ -235,7 +235,7 @@ impl Format for ProtobufFormat {
 
     fn read(&self, reader: &Reader, mut bytes: &[u8]) -> Result<SchemaAndValue, String> {
         let named = take_message(&reader.written, &mut bytes)
-            .ok_or("its message indexes name no message")?;
+            .ok_or("its message indexes do not match any message in the schema")?;
         let interpreted = reader.interpreted(self, named.full_name())?;
 
         // The only message of the latest version may be a renamed one, but it cannot stand for several.

@@ -54,7 +54,7 @@ impl Decoder<'_> {
 
         if let Some((extension, _)) = message.extensions().next() {
             return Err(format!(
-                "Connect has no place for the extension {}",
+                "Connect cannot represent the extension {}",
                 extension.full_name()
             ));
         }
@@ -201,7 +201,7 @@ impl Decoder<'_> {
             let field = entry
                 .descriptor()
                 .get_field_by_name(name)
-                .ok_or("an entry is no pair")?;
+                .ok_or("a map entry is not a key-value pair")?;
             if field.supports_presence() && !entry.has_field(&field) {
                 Ok(Value::Null)
             } else {

@@ -203,7 +203,7 @@ fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         (Kind::Enum(symbols), Value::String(name)) => {
             let symbol = symbols
                 .get_value_by_name(name)
-                .ok_or_else(|| format!("it is no value of {}", symbols.name()))?;
+                .ok_or_else(|| format!("it is not a value of {}", symbols.name()))?;
             encode_varint(i64::from(symbol.number()) as u64, out);
         }
         (Kind::Int32 | Kind::Enum(_), _) => {

@@ -192,7 +192,7 @@ async fn values_that_connect_cannot_hold_are_refused() {
             "PROTOBUF",
             proto("google.protobuf.Timestamp"),
             &[0, 10, 4, 8, 1, 16, 1],
-            "only milliseconds",
+            "millisecond precision",
             Some(("rounding.enabled", "true", "00:00:01.000Z")),
         ),
         (
@@ -202,7 +202,13 @@ async fn values_that_connect_cannot_hold_are_refused() {
             "no field 2",
             Some(("klamm.fail.unknown.fields", "false", "5")),
         ),
-        ("JSON", json("integer"), br#"{"a":1.5}"#, "no integer", None),
+        (
+            "JSON",
+            json("integer"),
+            br#"{"a":1.5}"#,
+            "not a 64-bit integer",
+            None,
+        ),
         (
             "JSON",
             json("number"),

@@ -107,7 +107,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
                 "the value is too large or nested too deeply",
             )),
             _ => Err(ValueError::new(format!(
-                "it departs from its schema at byte {}",
+                "it does not match its schema at byte {}",
                 size - self.rest.len()
             ))),
         }
@@ -304,7 +304,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
             match converted(&node.content, from, to) {
                 Ok(content) => node.content = content,
                 Err(error) => {
-                    self.refusal = Some(error.within("the reader has another logical type"));
+                    self.refusal = Some(error.within("the reader has a different logical type"));
                     return None;
                 }
             }

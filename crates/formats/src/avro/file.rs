@@ -16,7 +16,7 @@ const MAGIC: &[u8] = b"Obj\x01";
 const MARKER_BYTES: usize = 16;
 const SCHEMA: &str = "avro.schema";
 const CODEC: &str = "avro.codec";
-const DAMAGED: &str = "the file is damaged or cut short";
+const DAMAGED: &str = "the file is corrupt or truncated";
 
 /// The compression of blocks. Every reader of Avro has these two.
 #[derive(Clone, Copy, PartialEq)]
@@ -150,7 +150,7 @@ pub fn read_file(
             visit(
                 &avro
                     .take_datum(&mut records)
-                    .ok_or("a record departs from the file's schema")?,
+                    .ok_or("a record does not match the file's schema")?,
             )?;
         }
         if !records.is_empty() {
@@ -198,6 +198,6 @@ fn inflate(stored: &[u8]) -> Result<Vec<u8>, String> {
         Ok(_) => Err(format!(
             "a block has more than {INFLATED_BLOCK_BYTES_MAX} bytes"
         )),
-        Err(error) => Err(format!("a block cannot be inflated: {error}")),
+        Err(error) => Err(format!("a block cannot be decompressed: {error}")),
     }
 }

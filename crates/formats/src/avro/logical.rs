@@ -163,15 +163,15 @@ impl Logical {
             (Self::Date, Some(text), _) => (self.count(text), "a date such as 2030-01-02"),
             (Self::Time(_), Some(text), _) => (
                 self.count(text),
-                "a time such as 03:04:05.678, no finer than its type",
+                "a time such as 03:04:05.678, no more precise than its type",
             ),
             (Self::Instant(_), Some(text), _) => (
                 self.count(text),
-                "a time such as 2030-01-02T03:04:05.678Z, no finer than its type",
+                "a time such as 2030-01-02T03:04:05.678Z, no more precise than its type",
             ),
             (Self::Local(_), Some(text), _) => (
                 self.count(text),
-                "a time without a zone such as 2030-01-02T03:04:05.678, no finer than its type",
+                "a time without a zone such as 2030-01-02T03:04:05.678, no more precise than its type",
             ),
             _ => return Ok(None),
         };
@@ -269,7 +269,7 @@ impl Logical {
         let missing = size
             .unwrap_or(bytes.len())
             .checked_sub(bytes.len())
-            .ok_or("the decimal is too large for its bytes")?;
+            .ok_or("the decimal is too large for its fixed size")?;
         // A `fixed` is filled up by extending the sign.
         Ok([
             vec![if bytes[0] >= 0x80 { 0xff } else { 0 }; missing],

@@ -125,7 +125,7 @@ impl Parser {
 
     fn union(&mut self, branches: &[Value], namespace: &str) -> Result<Kind, String> {
         if branches.iter().any(Value::is_array) {
-            return Err("a union has a union as its branch".to_owned());
+            return Err("a union cannot directly contain another union".to_owned());
         }
 
         let branches = branches

@@ -87,6 +87,6 @@ fn legal(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "\"{name}\" is not a legal name: use letters, digits and _, and no digit first"
+        "\"{name}\" is not a legal name: use letters, digits and _, and do not start with a digit"
     ))
 }

@@ -39,7 +39,7 @@ pub enum Token {
 pub(super) type Problem = &'static str;
 
 pub(super) const TOO_DEEP: Problem = "arrays and objects are nested too deeply";
-const CUT_SHORT: Problem = "the text ends too early";
+const CUT_SHORT: Problem = "unexpected end of input";
 
 /// Takes the tokens of a value in their order. The span of a string includes its quotes.
 pub(super) trait Sink {
@@ -406,7 +406,7 @@ pub(super) fn unescape(mut rest: &str, out: &mut String) -> Result<(), Problem> 
                 // A character beyond 16 bits is a surrogate pair: two escapes of six bytes each.
                 let units = [unit(rest), unit(&rest[6..])].into_iter().flatten();
                 let decoded = char::decode_utf16(units).next().and_then(Result::ok);
-                let character = decoded.ok_or("a string has half of a surrogate pair")?;
+                let character = decoded.ok_or("a string has an unpaired surrogate")?;
                 (character, 6 * character.len_utf16())
             }
             itself => (char::from(itself), 2),

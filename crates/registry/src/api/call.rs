@@ -134,7 +134,7 @@ impl<'a> Call<'a> {
         }
 
         check_json(body, PARSED_BYTES_MAX)
-            .map_err(|why| Refusal::new(413, format!("The body is refused; {why}")))?;
+            .map_err(|why| Refusal::new(413, format!("The request body was rejected; {why}")))?;
         let object = serde_json::from_slice::<Map<_, _>>(body).map(Value::from);
         object.map_err(|error| {
             Refusal::new(

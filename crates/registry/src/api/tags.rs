@@ -132,7 +132,7 @@ fn edit(
 
     let Parsed::Avro(mut avro) = call.parsed(&new.subject, &new.schema)? else {
         return Err(Refusal::invalid_schema(
-            "Only the tags of Avro schemas can be edited; put them into the text",
+            "Only the tags of Avro schemas can be edited; add the tags to the schema text instead",
         ));
     };
     // The closure gets each record and field of the schema, and its changes to `tags` are kept.

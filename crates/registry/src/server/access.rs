@@ -42,7 +42,7 @@ fn refusal(error: NoCaller) -> Refusal {
         NoCaller::Refused => Refusal::new(401, error.to_string()),
         NoCaller::Unavailable(cause) => Refusal::new(
             503,
-            format!("The cluster cannot tell the caller's rights: {cause}"),
+            format!("Cannot get the caller's permissions from the cluster: {cause}"),
         ),
     }
 }

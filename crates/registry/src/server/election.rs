@@ -78,7 +78,7 @@ impl Election {
     async fn take_part(&mut self) {
         loop {
             let Err(error) = self.generation().await;
-            tracing::debug!("the schema registry rejoins its group: {error}");
+            tracing::debug!("the schema registry is rejoining its group: {error}");
             self.node.step_down(error.to_string()).await;
             sleep(HEARTBEAT_INTERVAL / 5).await;
         }

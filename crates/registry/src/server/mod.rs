@@ -57,7 +57,7 @@ pub enum ServerError {
     #[error(transparent)]
     Security(#[from] SettingError),
     /// A setting of the Kafka clients is wrong.
-    #[error("a kafkastore setting of the schema registry: {0}")]
+    #[error("invalid kafkastore setting for the schema registry: {0}")]
     Client(#[from] klamm_client::ConfigError),
     /// The cluster cannot be reached or cannot serve the topic yet. Trying again may help.
     #[error("the schema registry cannot open its topic: {0}")]
@@ -71,7 +71,7 @@ pub enum ServerError {
         problem: String,
     },
     /// The HTTP client for forwarding cannot be made. It no longer occurs.
-    #[error("the schema registry cannot make an HTTP client: {0}")]
+    #[error("the schema registry cannot create an HTTP client: {0}")]
     Http(#[from] reqwest::Error),
     /// One of the node's tasks has ended.
     #[error("the schema registry has stopped")]

@@ -47,13 +47,15 @@ enum ForwardError {
     Method,
     #[error(transparent)]
     Url(#[from] url::ParseError),
-    #[error("the path has a part that a URL cannot carry; send it to the leader")]
+    #[error(
+        "the path has a segment that cannot be forwarded in a URL; send the request to the leader"
+    )]
     Path,
     #[error(transparent)]
     ContentType(#[from] InvalidHeaderValue),
     #[error("{leader}: {source}")]
     NoAnswer { leader: String, source: NoAnswer },
-    #[error("the answer is not UTF-8")]
+    #[error("the response is not UTF-8")]
     NotText,
 }
 
@@ -80,7 +82,7 @@ impl Node {
         Self {
             topic,
             leader: watch::Sender::new(Leader::Unknown(
-                "the first election has not ended".to_owned(),
+                "the first election has not completed".to_owned(),
             )),
             is_settled: Mutex::new(false),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
@@ -222,7 +224,7 @@ impl Node {
         let before = self.topic.snapshot();
         let response = self.evaluate(before.registry, request, access).await?;
         if !self.leads() {
-            return Err(no_leader("this node has just lost the lead; try again"));
+            return Err(no_leader("this node has just lost leadership; try again"));
         }
 
         self.topic.append(&response.records).await?;

@@ -29,7 +29,7 @@ impl Store {
             serde_json::from_slice(bytes)
                 .ok()
                 .filter(Value::is_object)
-                .ok_or("it is no JSON object")
+                .ok_or("it is not a JSON object")
         };
         let applied = match (object(key), value.map(object).transpose()) {
             (Ok(key), Ok(value)) => self.apply_parsed(&key, value, timestamp_ms)?,
@@ -123,7 +123,7 @@ impl Store {
         // Also the id of a schema that is skipped below is never given out again.
         self.context_mut(context).id_max = id.max(self.id_max(context));
 
-        let schema = Schema::deserialize(&value).map_err(|_| "its schema has an unknown form")?;
+        let schema = Schema::deserialize(&value).map_err(|_| "its schema has an unknown format")?;
         if self
             .find(Index::Id(context.to_owned(), id))
             .next()

@@ -148,7 +148,7 @@ async fn avro_refuses_what_a_type_would_change() {
         (
             logical("long", "timestamp-millis"),
             r#""2030-01-02T03:04:05.0001Z""#,
-            "no finer",
+            "no more precise",
         ),
         (
             logical("long", "timestamp-millis"),

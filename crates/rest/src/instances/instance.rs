@@ -272,7 +272,7 @@ async fn to_json(
         let advice = if problem.code == RETRIABLE {
             ""
         } else {
-            "; seek behind it to go on"
+            "; seek past it to continue"
         };
         // `UNFIT_VALUE` has the status 422, which would blame the request for a stored record.
         let code = if problem.code == UNFIT_VALUE {

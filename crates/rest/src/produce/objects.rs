@@ -19,7 +19,7 @@ impl Objects {
                 _ if self.depth == 0 && byte != b'{' => {
                     return Err(Problem::new(
                         400,
-                        "The body must be JSON objects, one after the other",
+                        "The body must be a sequence of JSON objects",
                     ));
                 }
                 _ if self.current.len() >= bytes_max => {
@@ -49,7 +49,7 @@ impl Objects {
         if self.depth == 0 {
             Ok(())
         } else {
-            Err(Problem::new(400, "The body ends within a record"))
+            Err(Problem::new(400, "The body ends in the middle of a record"))
         }
     }
 }

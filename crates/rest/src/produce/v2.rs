@@ -66,7 +66,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     if !(1..=RECORDS_MAX).contains(&request.records.len()) {
         return Err(Problem::new(
             422,
-            format!("A request has from 1 to {RECORDS_MAX} records"),
+            format!("A request must contain 1 to {RECORDS_MAX} records"),
         ));
     }
 

@@ -138,7 +138,7 @@ async fn read_all<'r>(
         .await
         .map_err(|_| StatusCode::REQUEST_TIMEOUT)?
     {
-        let piece = piece.map_err(|_| Problem::new(400, "The body has broken off"))?;
+        let piece = piece.map_err(|_| Problem::new(400, "The request body is incomplete"))?;
         // A stream ends once the cluster no longer accepts its credentials.
         call.proxy.users.confirm(&call.user).await?;
 
@@ -287,7 +287,8 @@ async fn encode(
         }
         (Some(_), ..) => {
             return Err(bad(
-                "A type with a schema goes with 'schema' alone, and others with none",
+                "A type that uses a schema can only be combined with 'schema', and other types accept no schema \
+                 fields",
             ));
         }
         (None, Some(id), None, None) => Named::Id(id),
@@ -312,7 +313,7 @@ async fn encode(
         (_, Some("TOPIC_RECORD_NAME")) => SubjectStrategy::TopicRecordName,
         _ => {
             return Err(bad(
-                "'subject_name_strategy' is one of TOPIC_NAME, RECORD_NAME, TOPIC_RECORD_NAME.",
+                "'subject_name_strategy' must be one of TOPIC_NAME, RECORD_NAME, TOPIC_RECORD_NAME.",
             ));
         }
     };

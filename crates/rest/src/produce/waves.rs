@@ -20,8 +20,8 @@ use crate::problem::{KAFKA_ERROR, Problem, RETRIABLE, Result};
 
 /// The second producer sends only when it is flushed, so that a part is one batch.
 const SECOND_LINGER_MS: i64 = 1000;
-const PASSED: &str = "The record shared a batch with a bad one, and a later record with its key or partition was \
-    written meanwhile. It was not written; send it again if the order allows that";
+const PASSED: &str = "The record was not written, because its batch contained an invalid record and a later record \
+     with the same key or partition has since been written. Send it again if reordering is acceptable";
 
 /// An encoded record.
 #[derive(Default)]

@@ -25,7 +25,7 @@ impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::NotJson { url, status } => {
-                Self::Unreachable(format!("{url} answered {status} without JSON"))
+                Self::Unreachable(format!("{url} returned {status} without a JSON body"))
             }
             Failure::Other(error) => error,
         }

@@ -362,8 +362,9 @@ fn interpret(status: StatusCode, url: &Url, body: &[u8]) -> Result<Value, Failur
 }
 
 fn read<T: DeserializeOwned>(json: &Value) -> Result<T, Error> {
-    T::deserialize(json)
-        .map_err(|error| Error::Unreachable(format!("its answer has another form: {error}")))
+    T::deserialize(json).map_err(|error| {
+        Error::Unreachable(format!("its response has an unexpected format: {error}"))
+    })
 }
 
 fn registered(json: &Value) -> Result<Registered, Error> {

@@ -145,7 +145,7 @@ mod tests {
         assert!(
             outage
                 .to_string()
-                .ends_with("answered 502 Bad Gateway without JSON")
+                .ends_with("returned 502 Bad Gateway without a JSON body")
         );
     }
 }

@@ -21,7 +21,7 @@ use crate::limits::decoded_bytes_max;
 use crate::wire::{take_indexes, take_message};
 use crate::{Client, Error, SchemaId};
 
-const NO_MESSAGE: &str = "its message indexes name no message";
+const NO_MESSAGE: &str = "its message indexes do not match any message in the schema";
 
 /// Reads values of any schema in a registry.
 ///
@@ -221,7 +221,7 @@ impl Deserializer {
         let Writer { id, codec } = self.load(&mut payload).await?;
         let unfit = |problem: String| Error::Value(id, problem);
         let Codec::Protobuf(file) = &*codec else {
-            return Err(unfit("its schema is not one of Protobuf".to_owned()));
+            return Err(unfit("its schema is not a Protobuf schema".to_owned()));
         };
 
         let message =

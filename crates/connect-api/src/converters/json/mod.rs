@@ -138,10 +138,10 @@ impl ConverterPlugin for JsonConverter {
             .doc("Each record carries its schema.");
         let cache = Setting::int("schemas.cache.size")
             .default("1000")
-            .doc("Schemas that are kept parsed.");
+            .doc("The maximum number of schemas to cache.");
         let content = Setting::string("schema.content")
             .optional()
-            .doc("The schema by which a sink reads plain JSON.");
+            .doc("The schema that a sink uses to read plain JSON.");
         let decimals = Setting::string("decimal.format")
             .default("BASE64")
             .doc("Writes decimals as BASE64 or NUMERIC.");

@@ -114,7 +114,7 @@ async fn a_stored_connector_keeps_running_unless_it_would_expose_data() {
     wait_for(
         &strict,
         ["zone", "status"],
-        r#""warnings":["connector zone: this connector does not obey zone"#,
+        r#""warnings":["connector zone: this connector does not support zone"#,
     )
     .await;
     wait_for(&strict, ["zone", "status"], r#""id":0,"state":"RUNNING""#).await;
@@ -123,11 +123,14 @@ async fn a_stored_connector_keeps_running_unless_it_would_expose_data() {
             .put_connector("new", connector(name))
             .await
             .unwrap_err();
-        assert!(refusal.to_string().contains("does not obey"), "{refusal}");
+        assert!(
+            refusal.to_string().contains("does not support"),
+            "{refusal}"
+        );
     }
     strict
         .put_connector("new", connector("colour"))
         .await
         .unwrap();
-    wait_for(&strict, ["new", "status"], "colour is no setting").await;
+    wait_for(&strict, ["new", "status"], "colour is not a setting").await;
 }

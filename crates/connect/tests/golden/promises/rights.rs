@@ -530,7 +530,7 @@ async fn settings_need_the_rights_that_they_use() {
         ),
         (
             sink(json!({ "signal.consumer.security.protocol": "SASL_SSL" })),
-            "could take the worker's login",
+            "could use the worker's credentials",
         ),
         (
             sink(json!({ "signal.consumer.ssl.keystore.location": stage.path("ops/db") })),
@@ -647,7 +647,8 @@ async fn a_secret_that_changes_gives_a_connector_no_further_way() {
         .await;
 
     fs::write(&secret, "word=").unwrap();
-    let refusal = format!("The variable in {setting} has a value that needs further rights");
+    let refusal =
+        format!("The variable in {setting} has a value that requires additional permissions");
     stage
         .expect(
             204,

@@ -115,7 +115,7 @@ impl<'de> VariantAccess<'de> for Variant<'_> {
                 Ok(())
             }
             Some(_) => Err(ValueError::new(format!(
-                "the variant {} has no room for its value",
+                "the variant {} cannot hold a value",
                 self.name
             ))),
         }

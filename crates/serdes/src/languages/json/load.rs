@@ -149,7 +149,7 @@ impl<'a> Loader<'a> {
         let mut parts = Vec::new();
         if json.get("$ref").is_some() {
             let unknown =
-                "$ref names nothing in the schema or its references (addresses are never fetched)";
+                "$ref cannot be resolved in the schema or its references (URLs are never fetched)";
             parts.push(plain(Shape::Ref(
                 self.id(self.addresses.target(json).ok_or(unknown)?),
             )));
@@ -392,7 +392,7 @@ fn pattern(text: &str) -> Result<Pattern, String> {
         Err(
             fault
             @ (ErrorKind::GroupUnclosed | ErrorKind::GroupUnopened | ErrorKind::ClassUnclosed),
-        ) => Err(format!("the pattern {text} is wrong: {fault}")),
+        ) => Err(format!("the pattern {text} is invalid: {fault}")),
         _ => Ok(Pattern {
             text: text.to_owned(),
             compiled: OnceLock::new(),

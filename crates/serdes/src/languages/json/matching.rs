@@ -74,14 +74,16 @@ impl Matcher<'_> {
             (Shape::Ref(id), _) => self.any(*id, value),
             (Shape::Null, _) => ensure(value.is_null(), "expected null"),
             (Shape::Boolean, _) => ensure(value.is_boolean(), "expected a boolean"),
-            (Shape::Const(only), _) => ensure(is_same(only, value), "it is not the value of const"),
+            (Shape::Const(only), _) => {
+                ensure(is_same(only, value), "it does not equal the const value")
+            }
             (Shape::Enum(all), _) => ensure(
                 all.iter().any(|one| is_same(one, value)),
-                "it is not a value of enum",
+                "it is not one of the enum values",
             ),
             (Shape::Not(id), _) => ensure(
                 self.any(*id, value).is_err(),
-                "it matches the schema of not",
+                "it matches the schema under `not`",
             ),
             (Shape::Combined(Combinator::All, parts), _) => {
                 parts.iter().try_for_each(|id| self.any(*id, value))

@@ -35,12 +35,13 @@ pub fn decode_message(
     };
     let walked = walk.message(Some(&of), &mut &*bytes, 0);
     walk.allowance.check()?;
-    walked.ok_or("it is no Protobuf message, or is nested too deeply")?;
+    walked.ok_or("it is not a valid Protobuf message, or is nested too deeply")?;
 
     // One part could name the type of an `Any` and another hold its message, which the walk would miss.
     if walk.has_any && walk.has_merge {
         return Err(
-            "it has an Any and a message in several parts, so its size cannot be told".to_owned(),
+            "it has an Any and a message in several parts, so its size cannot be determined"
+                .to_owned(),
         );
     }
     regrouped_message(of, bytes)

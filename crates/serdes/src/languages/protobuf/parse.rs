@@ -177,10 +177,12 @@ impl Parser<'_> {
         }
 
         match (label, field.key.is_some() || within == In::Oneof) {
-            (Some(_), true) => input.fail("a map or a field of a oneof has no label"),
-            (Some("required"), _) if self.is_proto3 => input.fail("proto3 has no required fields"),
+            (Some(_), true) => input.fail("map fields and oneof fields must not have a label"),
+            (Some("required"), _) if self.is_proto3 => {
+                input.fail("required fields are not allowed in proto3")
+            }
             (None, false) if !self.is_proto3 => {
-                input.fail("a field of proto2 is optional, required or repeated")
+                input.fail("a proto2 field must be optional, required or repeated")
             }
             _ => Ok(field),
         }
@@ -280,7 +282,7 @@ impl Parser<'_> {
         // `a .b` is printed as `a.b`, which is one name.
         if !is_custom {
             if path.contains('(') {
-                return input.fail("only a custom option has a part in parentheses");
+                return input.fail("only a custom option may have a part in parentheses");
             }
             name += &std::mem::take(&mut path);
         }

@@ -107,7 +107,7 @@ impl<'a> Scanner<'a> {
         let word = self.peek_word();
         self.rest = &self.rest[word.len()..];
         match (word, self.rest) {
-            ("", "") => self.fail("the file ends too early"),
+            ("", "") => self.fail("unexpected end of file"),
             ("", _) => self.fail("expected a name or a number"),
             _ => Ok(word),
         }
@@ -124,7 +124,7 @@ impl<'a> Scanner<'a> {
             return self.fail("a number with a leading zero is ambiguous; write it in decimal");
         }
         let number = integer(word).and_then(|number| number.try_into().ok());
-        number.map_or_else(|| self.fail("expected a number of 32 bits"), Ok)
+        number.map_or_else(|| self.fail("expected a 32-bit number"), Ok)
     }
 
     /// Reads a string, and those that follow it directly.
@@ -146,7 +146,7 @@ impl<'a> Scanner<'a> {
 
     fn character(&mut self) -> Result<char> {
         let Some(c) = self.rest.chars().next() else {
-            return self.fail("a string does not end");
+            return self.fail("unterminated string");
         };
         self.rest = &self.rest[c.len_utf8()..];
         Ok(c)

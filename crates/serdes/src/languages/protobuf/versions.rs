@@ -83,7 +83,7 @@ pub(crate) fn difference(own: &MessageDescriptor, earlier: &MessageDescriptor) -
 
         for old in earlier.fields() {
             let Some(new) = own.get_field(old.number()) else {
-                return Some(format!("the field {} is gone", old.full_name()));
+                return Some(format!("the field {} was removed", old.full_name()));
             };
             if let Some(difference) = field_difference(&new, &old) {
                 return Some(difference);
@@ -119,7 +119,7 @@ fn field_difference(new: &FieldDescriptor, old: &FieldDescriptor) -> Option<Stri
         same_symbol(&new, &symbol).is_some_and(|own| own.number() == symbol.number())
     };
     (numbers(&new) != numbers(&old) || !old.values().all(stays))
-        .then(|| format!("the enum of the field {name} has other symbols"))
+        .then(|| format!("the enum of the field {name} has different symbols"))
 }
 
 /// Describes all that decides the bytes of a field, except for the fields of its own message.
