@@ -40,20 +40,25 @@ pub enum Error {
     #[error("{0} has no committed offset to shift")]
     NothingToShift(TopicPartition),
     /// Deleting a share group's offsets would also delete those of this partition.
-    #[error("a share group forgets whole topics only, and would forget {0} too")]
+    #[error(
+        "a share group's offsets can only be deleted for whole topics, which would also delete those of {0}"
+    )]
     PartOfTopic(TopicPartition),
     /// The caller stopped waiting for a move. Its throttle is off.
-    #[error("stopped before all was moved: what has begun to move goes on moving{}", if *.was_throttled { ", and without the throttle" } else { "" })]
+    #[error("stopped before the reassignment finished: moves that have started will \
+        continue{}", if *.was_throttled { ", without the throttle" } else { "" })]
     #[non_exhaustive]
     Stopped {
         /// Whether the move had a throttle.
         was_throttled: bool,
     },
     /// These partitions no longer move, and do not have the planned replicas.
-    #[error("the move ended elsewhere, cancelled or changed by somebody: {}", joined(.0.iter().map(ToString::to_string), ", "))]
+    #[error("the reassignment was cancelled or changed by someone else: {}",
+        joined(.0.iter().map(ToString::to_string), ", "))]
     MovedElsewhere(Vec<TopicPartition>),
     /// A broker has stopped copying replicas to another log directory.
-    #[error("{count} replica{} of broker {broker} did not move; its log says why", if *.count == 1 { "" } else { "s" })]
+    #[error("{count} replica{} of broker {broker} did not move; see the broker's log",
+        if *.count == 1 { "" } else { "s" })]
     #[non_exhaustive]
     NotMoved {
         /// The broker's id.
@@ -62,17 +67,17 @@ pub enum Error {
         count: usize,
     },
     /// A plan is not carried out beside the continuous mode.
-    #[error("the cluster balances itself, because klamm.balance.enable is true")]
+    #[error("the cluster is balanced automatically, because klamm.balance.enable is true")]
     BalancesItself,
     /// The caller has stopped the balancing. The moves under way were taken back, and the throttles
     /// were removed.
-    #[error("stopped: the moves under way were taken back, and the throttles are off")]
+    #[error("stopped: the moves in progress were cancelled, and the throttles were removed")]
     BalanceStopped,
     /// The rest of a plan was not carried out, for this reason.
-    #[error("the plan no longer fits: {0}")]
+    #[error("the plan is out of date: {0}")]
     BalanceOutdated(&'static str),
     /// This many steps made no progress, and were taken back.
-    #[error("{0} moves made no progress for ten minutes, and were taken back")]
+    #[error("{0} moves made no progress for ten minutes, and were cancelled")]
     BalanceStalled(usize),
     /// A transactional id has no open transaction.
     #[error("{transactional_id} has no transaction to abort: its state is {state}")]
@@ -141,7 +146,7 @@ pub fn all<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Result<Vec
 
 /// A partition that needs more brokers than there are.
 #[derive(Debug, PartialEq, Error)]
-#[error("{partition} has {replicas} replicas, and there are {brokers} brokers for them")]
+#[error("{partition} has {replicas} replicas, but only {brokers} brokers are available for them")]
 pub struct TooFewBrokers {
     partition: TopicPartition,
     replicas: usize,

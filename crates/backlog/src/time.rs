@@ -41,7 +41,8 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, ParseError> {
     match parse_duration(text.strip_suffix(" ago").unwrap_or(text)) {
         Ok(ms) => Ok(now_ms.saturating_sub(ms)),
         Err(_) => Err(ParseError(format!(
-            "'{text}' is no time: give 2026-03-31, 2026-03-31T18:00:00Z, milliseconds since 1970, or how long ago, as 90s or 2h"
+            "'{text}' is not a valid time: use 2026-03-31, 2026-03-31T18:00:00Z, milliseconds since 1970, or an age \
+             such as 90s or 2h"
         ))),
     }
 }
@@ -91,7 +92,7 @@ pub fn parse_duration(text: &str) -> Result<i64, ParseError> {
     };
     parsed.or_else(|| parse_span(text)).ok_or_else(|| {
         ParseError(format!(
-            "'{text}' is no duration: give a number with ms, s, m, h, d or w, as 90s, 2h or 1d12h"
+            "'{text}' is not a valid duration: use a number with ms, s, m, h, d or w, such as 90s, 2h or 1d12h"
         ))
     })
 }

@@ -389,7 +389,7 @@ async fn groups(admin: &Admin) -> Result<Vec<GroupLag>, Error> {
 /// Why a part of a sample is missing.
 #[derive(Debug, thiserror::Error)]
 enum Gap {
-    #[error("no answer came in time")]
+    #[error("the request timed out")]
     Late,
     #[error(transparent)]
     Failed(Error),

@@ -131,8 +131,8 @@ impl StoppedApplication {
             // by its only input, the inbox topic with the application's name.
             if self.changelogs_are_of(&Inbox::named(&self.name)) {
                 return Err(Error::Obstacles(vec![format!(
-                    "{} is a scheduler, whose changelogs hold the pending records; a reset would lose those, and \
-                     deliver others again. `klamm schedule create` corrects its topics",
+                    "{} is a scheduler, whose changelogs hold the pending records; a reset would lose them and \
+                     redeliver others. Use `klamm schedule create` to repair its topics",
                     self.name
                 )]));
             }

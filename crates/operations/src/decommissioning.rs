@@ -123,8 +123,9 @@ impl<'a> Decommissioning<'a> {
                 // A cluster on ZooKeeper has no quorum of its own.
                 Err(AdminError::Request(RequestError::Unsupported { .. })) => return None,
                 Err(error) => {
-                    let reason =
-                        format!("cannot tell whether the metadata quorum needs node {id}: {error}");
+                    let reason = format!(
+                        "cannot determine whether the metadata quorum needs node {id}: {error}"
+                    );
                     return Some(Objection {
                         reason,
                         quorum: None,

@@ -36,7 +36,7 @@ impl BrokerLogins {
         let example = self.0.values().find_map(|logins| logins.failures.first())?;
         let failing = self.brokers_where(|logins| !logins.failures.is_empty());
         Some(format!(
-            "new logins of broker {} to other nodes fail ({example})",
+            "broker {} cannot authenticate new connections to other nodes ({example})",
             names(&failing)
         ))
     }
@@ -52,7 +52,7 @@ impl BrokerLogins {
         let brokers = self.brokers_where(|logins| logins.scram_users.iter().any(is_meant));
         (!brokers.is_empty()).then(|| {
             format!(
-                "user {user} is the login of broker {}, which could no longer connect to other nodes",
+                "user {user} is the inter-broker user of broker {}, which could no longer connect to other nodes",
                 names(&brokers)
             )
         })

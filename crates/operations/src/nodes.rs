@@ -52,10 +52,10 @@ impl<T> Answer<T> {
         match self {
             Self::Known(_) => None,
             Self::NotAvailable => {
-                Some("does not tell this: it is Apache Kafka or an older Klamm".to_owned())
+                Some("does not report this: it runs Apache Kafka or an older Klamm".to_owned())
             }
             Self::Denied => {
-                Some("tells this only to users with DescribeConfigs on the cluster".to_owned())
+                Some("reports this only to users with DescribeConfigs on the cluster".to_owned())
             }
             Self::Failed(reason) => Some(format!("did not answer: {reason}")),
         }
@@ -363,7 +363,10 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
         Ok(Ok(response)) => read(response.error_code, &response.document),
         Ok(Err(error)) => Answer::Failed(error.to_string()),
-        Err(_) => Answer::Failed(format!("it was silent for {} s", ANSWER_TIME_MAX.as_secs())),
+        Err(_) => Answer::Failed(format!(
+            "the request timed out after {} s",
+            ANSWER_TIME_MAX.as_secs()
+        )),
     }
 }
 
@@ -371,7 +374,7 @@ fn read<T: DeserializeOwned>(error_code: ErrorCode, document: &[u8]) -> Answer<T
     match error_code {
         ErrorCode::NONE if document.is_empty() => Answer::NotAvailable,
         ErrorCode::NONE => serde_json::from_slice(document).map_or_else(
-            |error| Answer::Failed(format!("its answer is unreadable: {error}")),
+            |error| Answer::Failed(format!("its response cannot be parsed: {error}")),
             Answer::Known,
         ),
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Answer::Denied,

@@ -286,7 +286,7 @@ mod tests {
         let error = placed(&current, &three, Some(4)).expect_err("too many");
         assert_eq!(
             error.to_string(),
-            "t-0 has 4 replicas, and there are 3 brokers for them"
+            "t-0 has 4 replicas, but only 3 brokers are available for them"
         );
     }
 

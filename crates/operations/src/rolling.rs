@@ -75,7 +75,7 @@ pub enum RestartError {
     #[error("the cluster has not become healthy: {0}")]
     NotHealthy(String),
     /// The turn of one node has failed.
-    #[error("not all nodes are restarted: {source}")]
+    #[error("not all nodes were restarted: {source}")]
     #[non_exhaustive]
     Unfinished {
         /// That node, and those that were to follow it.

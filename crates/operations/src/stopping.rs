@@ -104,7 +104,7 @@ impl Harm {
 
             let outcome = timeout(patience, looks).await;
             let silence =
-                || Error::Obstacles(vec!["the cluster did not answer in time".to_owned()]);
+                || Error::Obstacles(vec!["the cluster did not respond in time".to_owned()]);
             outcome.unwrap_or_else(|_| last.ok_or_else(silence))
         })
     }

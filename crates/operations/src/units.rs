@@ -105,7 +105,7 @@ pub fn parse_quota(name: &str, value: &str) -> Result<f64, &'static str> {
     let number = bytes
         .or(value.parse().ok())
         .filter(|number| number.is_finite() && *number > 0.0);
-    number.ok_or("expected a number above 0; bytes may have a unit, as 10MB")
+    number.ok_or("expected a positive number; sizes may have a unit, such as 10MB")
 }
 
 /// Formats a size for people: three digits and a decimal unit.

@@ -197,7 +197,7 @@ impl Board {
                     },
                 );
             }
-            (None, Some(before)) => tracing::warn!("{inbox}: this is over: {}", before.text),
+            (None, Some(before)) => tracing::warn!("{inbox}: resolved: {}", before.text),
             (None, None) => {}
         }
     }

@@ -26,10 +26,10 @@ impl Target {
         let size = payload_size(entry.key, entry.value);
         match self.message_bytes_max {
             Some(limit) if size > limit && !is_compressing => Some(format!(
-                "the record has {size} bytes, and the target's max.message.bytes is {limit}"
+                "the record has {size} bytes, but the target's max.message.bytes is {limit}"
             )),
             _ if self.needs_key && entry.key.is_none() => {
-                Some("the record has no key, and the target is compacted".to_owned())
+                Some("the record has no key, but the target is compacted".to_owned())
             }
             _ => None,
         }

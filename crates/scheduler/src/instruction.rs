@@ -51,7 +51,7 @@ pub(crate) fn read<'r>(
     };
     if let Some(second) = given.next() {
         return Err(format!(
-            "the record has both {} and {}; give one of them",
+            "the record has both {} and {}; set only one",
             header.name, second.name
         ));
     }
@@ -75,20 +75,21 @@ pub(crate) fn read<'r>(
         .ok()
         .map(str::trim)
         .filter(|text| !text.contains(char::is_control));
-    let text = text.ok_or_else(|| wrong("is not text; write a number with its digits"))?;
+    let text = text.ok_or_else(|| wrong("is not text; write the number in decimal digits"))?;
     let due_ms = match header.name.as_str() {
         TICK => {
             return number(text)
                 .map(|sent_ms| Instruction::Tick { sent_ms })
-                .ok_or_else(|| wrong("is no time"));
+                .ok_or_else(|| wrong("is not a valid time"));
         }
         CANCEL_ENTRY => {
             return EntryKey::from_text(text)
                 .map(Instruction::CancelEntry)
-                .ok_or_else(|| wrong("is no entry"));
+                .ok_or_else(|| wrong("is not a valid entry"));
         }
-        DELAY_MS => append_ms
-            .saturating_add(delay_ms(text).ok_or_else(|| wrong("is no number of milliseconds"))?),
+        DELAY_MS => append_ms.saturating_add(
+            delay_ms(text).ok_or_else(|| wrong("is not a number of milliseconds"))?,
+        ),
         // Only `DELIVER_AT` is left.
         _ => parse_due_time(text).map_err(wrong)?,
     };
@@ -98,7 +99,7 @@ pub(crate) fn read<'r>(
         let due = format_time(due_ms);
         let limit = shown_duration(delay_max_ms);
         return Err(wrong(&format!(
-            "means {due}, and is beyond the longest delay of {limit}"
+            "means {due}, and exceeds the maximum delay of {limit}"
         )));
     }
     Ok(Instruction::Deliver { due_ms })
@@ -113,7 +114,7 @@ fn cancelled_id<'r>(headers: &'r Headers, value: &'r [u8]) -> Result<&'r [u8], &
     {
         Some(id) if is_flag || id == value => Ok(id),
         Some(_) => Err("is neither empty, true, nor the record's klamm-schedule-id"),
-        None if is_flag => Err("needs the header klamm-schedule-id beside it"),
+        None if is_flag => Err("also requires the header klamm-schedule-id"),
         None if value == b"0" || value.eq_ignore_ascii_case(b"false") => {
             Err("cancels nothing; leave the header out")
         }
@@ -225,15 +226,15 @@ mod tests {
             (
                 DELIVER_AT,
                 b"1800000060000000",
-                "beyond the longest delay of 400d",
+                "exceeds the maximum delay of 400d",
             ),
             (
                 DELAY_MS,
                 b"99999999999999999999999",
-                "beyond the longest delay",
+                "exceeds the maximum delay",
             ),
-            (DELAY_MS, b"--1", "no number"),
-            (DELAY_MS, b"10m", "no number"),
+            (DELAY_MS, b"--1", "not a number"),
+            (DELAY_MS, b"10m", "not a number"),
             (DELAY_MS, &1500_i64.to_be_bytes(), "is not text"),
             ("other", b"", "neither the header"),
         ];

@@ -62,7 +62,7 @@ pub(crate) async fn look_up(board: &Board, admin: &Admin) -> Result<(), AdminErr
 
     let problem = found
         .first_obstacle()
-        .map(|reason| format!("the records of a partition of the inbox wait, since {reason}"));
+        .map(|reason| format!("the records of an inbox partition are on hold, because {reason}"));
     board.set_problem(Cause::OwnTopics, problem);
 
     let mut notes = board.notes();

@@ -35,7 +35,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         let inbox = inbox.name();
         let earlier = &other.target;
         return Err(Error::Obstacles(vec![format!(
-            "the inbox {inbox} belongs to {earlier}, and not to {target}"
+            "the inbox {inbox} belongs to {earlier}, not to {target}"
         )]));
     }
 

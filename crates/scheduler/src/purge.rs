@@ -28,7 +28,7 @@ pub(crate) async fn run(board: &Board, admin: &Admin) -> Infallible {
             && let Some(error) = &error
         {
             tracing::warn!(
-                "{} grows, since its old records cannot be deleted: {error}",
+                "{} keeps growing, because its old records cannot be deleted: {error}",
                 board.config.inbox.name()
             );
         }

@@ -120,7 +120,7 @@ async fn keep_running(
         }
 
         tracing::warn!(
-            "the scheduler of {} starts again: {error}",
+            "restarting the scheduler of {}: {error}",
             board.config.inbox.name()
         );
         tokio::select! {

@@ -18,7 +18,7 @@ use crate::writable::{Partitions, min_isr};
 /// Why nothing can be delivered. Each variant names the topic.
 #[derive(Debug, thiserror::Error)]
 enum Obstacle {
-    #[error("the scheduler's user lacks the right Write on the topic {0}")]
+    #[error("the scheduler's user lacks the Write permission on the topic {0}")]
     NoRight(String),
     #[error("the topic {0} does not exist")]
     NoTopic(String),
@@ -125,12 +125,12 @@ pub(crate) fn on_failure(board: &Board, error: &StreamsError) -> bool {
             // A refusal does not name its record. The tasks search for it with ever smaller transactions, and then send
             // it to the dead letters.
             let searched_for = board.notes().pace.record_refused(
-                format!("the target refuses the record: {refusal}"),
+                format!("the target rejected the record: {refusal}"),
                 Instant::now(),
             );
             if searched_for > SEARCH_TIME_MAX {
                 let problem = format!(
-                    "the target refuses many records with {code}, and setting each aside holds the others back"
+                    "the target is rejecting many records with {code}, and dead-lettering each one delays the others"
                 );
                 board.set_problem(Cause::Search, Some(problem));
             }
@@ -155,7 +155,7 @@ fn pause(board: &Board, error: &StreamsError) {
     board.set_problem(
         Cause::Refusal,
         Some(format!(
-            "deliveries are paused, and tried again every few seconds: {error}"
+            "deliveries are paused, and retried every few seconds: {error}"
         )),
     );
 }

@@ -37,7 +37,8 @@ use crate::limits::{
 };
 use crate::passing_on::{Accepted, Outbox, Removal};
 
-const CHANGELOG_IS_DELETED: &str = "the changelog of the pending records was deleted; only the running scheduler still has them, and its restart loses them";
+const CHANGELOG_IS_DELETED: &str = "the changelog of the pending records was deleted; only the running scheduler \
+    still has them, and restarting it will lose them";
 const MINUTE_MS: i64 = 60_000;
 const CLOCK_IS_AHEAD: &str = "the clocks differ: the scheduler's is ahead of the broker's, and deliveries follow the broker's";
 
@@ -74,7 +75,7 @@ impl Processor<Bytes, Bytes> for Task {
         let target = &self.board.config.target;
         if !earlier.is_empty() && earlier != target {
             return Err(ProcessError::other(format!(
-                "the inbox belongs to {earlier}, and not to {target}"
+                "the inbox belongs to {earlier}, not to {target}"
             )));
         }
 
@@ -345,7 +346,7 @@ impl Task {
             match chosen {
                 Ok(chosen) => board.notes().chosen_partition = chosen,
                 Err(reason) => {
-                    unwritable = Some(format!("some deliveries wait, since {reason}"));
+                    unwritable = Some(format!("some deliveries are on hold, because {reason}"));
                     is_held = true;
                     return Ok(false);
                 }
@@ -355,7 +356,7 @@ impl Task {
                 Some(reason) => {
                     if dead_letters == 0 {
                         tracing::warn!(
-                            "offset {} of {}-{partition} is a dead letter: {reason}",
+                            "offset {} of {}-{partition} goes to the dead-letter topic: {reason}",
                             entry.offset,
                             context.application_id()
                         );
@@ -418,8 +419,8 @@ impl Task {
         if self.totals.read_ms.saturating_sub(now_ms) > CLOCK_DIFFERENCE_MS_MAX {
             let dated = format_time(self.totals.read_ms / MINUTE_MS * MINUTE_MS);
             let problem = format!(
-                "the clocks differ: a broker has dated a record at about {dated}, which the scheduler's clock has not reached, \
-                 so deliveries may be late"
+                "the clocks differ: a broker timestamped a record at about {dated}, which is ahead of the \
+                 scheduler's clock, so deliveries may be late"
             );
             self.board
                 .set_problem(Cause::Dates(self.partition), Some(problem));
@@ -551,8 +552,9 @@ fn store(
     }
 
     if entry.size() > RECORD_BYTES_MAX {
-        let fault =
-            Some("the record is larger than 8 MiB; this letter only says where it is in the inbox");
+        let fault = Some(
+            "the record is larger than 8 MiB; this dead-letter record contains only its position in the inbox",
+        );
         entry = Entry {
             due_ms: record.timestamp,
             offset,

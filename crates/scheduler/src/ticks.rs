@@ -154,6 +154,10 @@ fn note_outcome(board: &Board, tick: &mut Tick) {
 fn report(board: &Board, error: Option<&dyn std::error::Error>) {
     board.set_problem(
         Cause::Ticks,
-        error.map(|error| format!("nothing is delivered, since the inbox takes no tick: {error}")),
+        error.map(|error| {
+            format!(
+                "deliveries are stalled, because a clock tick cannot be written to the inbox: {error}"
+            )
+        }),
     );
 }

@@ -31,7 +31,7 @@ impl Partitions {
             let reason = if partition.leader.is_none() {
                 format!("{name} has no leader")
             } else if in_sync < min_isr.min(partition.replicas.len()) {
-                format!("{name} has {in_sync} of the {min_isr} replicas in sync that min.insync.replicas wants")
+                format!("{name} has {in_sync} of the {min_isr} in-sync replicas that min.insync.replicas requires")
             } else {
                 return None;
             };

@@ -412,7 +412,7 @@ async fn bad_records_are_dead_letters_with_their_reasons_and_stop_no_other() {
             let letters = queue.read(&queue.inbox.dead_letters()).await;
             let reasons = [
                 "has no offset",
-                "longest delay",
+                "maximum delay",
                 "max.message.bytes is 1000",
                 "MESSAGE_TOO_LARGE",
             ];

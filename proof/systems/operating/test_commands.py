@@ -64,13 +64,13 @@ class Definitions(Case):
         topics = "topics: {fresh: , orders: {partitions: 1}, wide: {replication-factor: 3}}"
         (self.folder / "bad.yaml").write_text(f"{topics}\n{versions}")
         said = self.sh("klamm apply bad.yaml --execute", 1)
-        for part in ["cannot be lowered", "topic wide", "refuses the new schema"]:
+        for part in ["cannot be lowered", "topic wide", "rejects the new schema"]:
             self.assertIn(part, said)
         self.assertNotIn("fresh", self.sh("klamm topic list"))
 
         (self.folder / "less.yaml").write_text("topics: {orders: {settings: {retention.ms: 1h}}}")
         status, shown = self.at_terminal("klamm apply less.yaml --prune --execute", "[y/N]", "n\n")
-        self.assertTrue(status == 1 and "keeps fewer records" in shown and "payments is deleted" in shown, shown)
+        self.assertTrue(status == 1 and "will retain fewer records" in shown and "payments is deleted" in shown, shown)
         self.assertIn("payments", self.sh("klamm topic list"))
         self.sh("klamm apply less.yaml --prune --execute")
         self.assertEqual([it["name"] for it in json.loads(self.sh("klamm topic list --json"))], ["_schemas", "orders"])
@@ -164,7 +164,7 @@ class Doctor(Case):
 
         self.nodes[2].kill()
         until(lambda: "broker-fenced" in self.findings(), what="a fenced broker")
-        self.assertIn("Broker 3 does not serve", self.findings()["partitions-out-of-sync"]["why"])
+        self.assertIn("Broker 3 is unavailable", self.findings()["partitions-out-of-sync"]["why"])
 
     def test_a_hanging_transaction(self):
         unverified = {"transaction.partition.verification.enable": "false"}

@@ -77,7 +77,7 @@ class Rules(Case):
     def test_a_file_changes_rules_and_topics_together(self):
         self.start()
         rule = "topic-rules: {r: {topics: '.*', deletable: false, partitions: ..%d}}\n"
-        self.assertIn("a new rule begins after", self.apply(rule % 2 + "topics: {old: {partitions: 9}}"))
+        self.assertIn("new rules are applied after", self.apply(rule % 2 + "topics: {old: {partitions: 9}}"))
         refused = [
             ("topics: {new: {partitions: 3}}", "", "at most 2"),
             (rule % 3 + "topics: {new: {partitions: 4}}", "", "at most 3"),

@@ -199,8 +199,8 @@ class BadRecords(Case):
             "no offset": Job("local", {DELIVER_AT: "2027-03-31T18:00:00"}),
             "seconds": Job("seconds", {DELIVER_AT: now_ms() // 1000}),
             "not text": Job("binary", {DELAY: (500).to_bytes(8)}),
-            "no number": Job("unit", {DELAY: "10m"}),
-            "longest delay": Job("far", {DELAY: 401 * DAY_MS}),
+            "not a number": Job("unit", {DELAY: "10m"}),
+            "maximum delay": Job("far", {DELAY: 401 * DAY_MS}),
             "max.message.bytes": Job("x" * 2000, {DELAY: 0}),
             "MESSAGE_TOO_LARGE": Job("x" * 970, {DELAY: 0}),
         }

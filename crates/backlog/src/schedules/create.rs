@@ -179,7 +179,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         // second request, so that Apache Kafka still takes the others.
         if let Err(error) = set(admin, ConfigResource::group(inbox.name()), &GROUP_SETTINGS).await {
             maker.done.push(format!(
-                "a second scheduler keeps no standby, since the group's settings were refused: {error}"
+                "a second scheduler will not keep a standby, because the group settings were rejected: {error}"
             ));
         } else if set(
             admin,
@@ -190,7 +190,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         .is_err()
         {
             maker.done.push(format!(
-                "the brokers do not know {}, so a standby takes over only after the group's session timeout",
+                "the brokers do not support {}, so a standby takes over only after the group's session timeout",
                 QUICK_FAIL_OVER.0
             ));
         }
@@ -220,8 +220,8 @@ async fn announce_growth(admin: &Admin, inbox: &Inbox, before: i32) -> Option<St
     let is_empty = ends.is_ok_and(|ends| ends.values().all(|end| *end == 0));
     (!is_empty && !stored.contains_key(&(before - 1))).then(|| {
         format!(
-            "no scheduler has read {} with its {before} partitions, so a replacement with a key may miss a record \
-             that is in it now; cancel such a record first",
+            "no scheduler has read {} while it had {before} partitions, so a keyed replacement may miss a record \
+             that is already in it; cancel such a record first",
             inbox.name()
         )
     })
@@ -284,7 +284,7 @@ pub fn check<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, Vec<String
                 None => faults.push(format!("the topic {changelog} is missing")),
                 Some(count) if count != partitions => {
                     faults.push(format!(
-                        "{changelog} has {count} partitions, and the inbox {partitions}"
+                        "{changelog} has {count} partitions, but the inbox has {partitions}"
                     ));
                 }
                 Some(_) => {}
@@ -319,13 +319,13 @@ pub fn check_names(target: &str, inbox: &Inbox) -> Result<(), Error> {
     }
     if let Some(usual) = inbox.usual_target().filter(|usual| *usual != target) {
         return obstacle(format!(
-            "{} is the name of the inbox of {usual}, so it cannot be that of {target}",
+            "{} is the inbox name for {usual}, so it cannot be the inbox of {target}",
             inbox.name()
         ));
     }
     if inbox.changelog(PENDING).len() > TOPIC_NAME_BYTES_MAX {
         return obstacle(format!(
-            "the name {} is too long for the topics beside it; choose a shorter one with --inbox",
+            "the name {} is too long for the scheduler's internal topics; choose a shorter one with --inbox",
             inbox.name()
         ));
     }
@@ -365,8 +365,8 @@ async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Resu
         .any(|offset| *offset > 0)
     {
         return obstacle(format!(
-            "a scheduler has read {name}, and {pending} is gone with the records that were pending; restore it from a \
-             backup, or accept their loss with --accept-loss"
+            "a scheduler has read {name}, but {pending} is missing, along with the pending records; restore it from \
+             a backup, or accept their loss with --accept-loss"
         ));
     }
     if !has_scheduled_records(admin, existing).await? {
@@ -464,7 +464,7 @@ impl Maker<'_> {
                 |name| format!("topic {name}"),
             )?;
             self.done
-                .push(format!("gave {name} {partitions} partitions"));
+                .push(format!("increased {name} to {partitions} partitions"));
         }
         Ok(count.max(partitions))
     }

@@ -187,7 +187,7 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
 
         // Without the age, a scheduler that has stopped reading would look healthy.
         if is_age_unknown {
-            let problem = "the age of the unread records is unknown; the right Read on the inbox may be missing";
+            let problem = "the age of the unread records is unknown; the Read permission on the inbox may be missing";
             schedule.problems.push(problem.to_owned());
         }
         if is_loss_recent {

@@ -155,12 +155,12 @@ async fn round(
     let held = options.placed_by_hand.len();
     if held > 0 {
         plan.notes.push(format!(
-            "partitions that a user has moved are not evened out: {held}"
+            "manually reassigned partitions are not balanced: {held}"
         ));
     }
 
     for note in memory.lasting_notes(&plan) {
-        host.report(true, &format!("the balancer finds that {note}"));
+        host.report(true, &format!("the balancer reports: {note}"));
     }
     overseer.work.notes.clone_from(&plan.notes);
     if plan.steps.is_empty() {
@@ -176,7 +176,7 @@ async fn round(
     host.report(
         false,
         &format!(
-            "the balancer begins to {}; reasons: {}",
+            "the balancer is starting to {}; reasons: {}",
             plan.summary(),
             reasons.join(", ")
         ),
@@ -384,7 +384,7 @@ impl Overseer for OnHost<'_> {
     }
 
     fn adopted(&mut self, steps: usize) {
-        self.work.plan = "finish the wave of an earlier balancer".to_owned();
+        self.work.plan = "finish the reassignments started by an earlier balancer".to_owned();
         self.work.steps_left = steps as u64;
         self.host.publish(self.work);
     }

@@ -163,11 +163,11 @@ impl<'d> Drain<'d> {
 
                 if is_watching && status.broker.is_none() {
                     remainder.waits.push(
-                        "no broker is in charge of balancing; is there a controller?".to_owned(),
+                        "no broker is running the balancer; check that there is an active controller".to_owned(),
                     );
                 } else if !status.work.failure.is_empty() {
                     remainder.waits.push(format!(
-                        "the cluster's balancer fails: {}",
+                        "the cluster's balancer is failing: {}",
                         status.work.failure
                     ));
                 }
@@ -179,8 +179,10 @@ impl<'d> Drain<'d> {
                 } else if blocked_since.get_or_insert_with(Instant::now).elapsed()
                     >= DRAIN_OBSTACLE_TIME
                 {
-                    let no_wave =
-                        format!("no move away from broker {} fits the disks", self.broker);
+                    let no_wave = format!(
+                        "no other disk has enough space for the replicas of broker {}",
+                        self.broker
+                    );
                     let obstacles =
                         Some(remainder.obstacles).filter(|obstacles| !obstacles.is_empty());
                     return Err(Error::Obstacles(obstacles.unwrap_or_else(|| vec![no_wave])));
@@ -215,7 +217,7 @@ impl<'d> Drain<'d> {
     fn check_listed(&self, settings: &BTreeMap<String, String>) -> Result<(), Error> {
         if self.is_stored && !modes::among(settings, DRAINING).contains_key(&self.broker) {
             let reason = format!(
-                "the drain of broker {} was cancelled; leave it running",
+                "the drain of broker {} was cancelled; do not stop the broker",
                 self.broker
             );
             return Err(Error::Obstacles(vec![reason]));
@@ -300,7 +302,7 @@ pub fn needed_by_quorum(quorum: &Quorum, node: i32) -> Option<String> {
         1 => format!("node {node} is the only voter of the metadata quorum"),
         all => {
             format!(
-                "without node {node} only {others} of the {all} voters of the metadata quorum keep up"
+                "without node {node}, only {others} of the {all} voters of the metadata quorum are caught up"
             )
         }
     })
@@ -377,7 +379,7 @@ fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
     let mut warnings = Vec::new();
     if !narrowed.is_empty() {
         warnings.push(format!(
-            "{}: the replicas end in fewer racks, because no broker of another rack can take one",
+            "{}: the replicas will span fewer racks, because no broker in another rack can take one",
             names(&narrowed)
         ));
     }
@@ -388,7 +390,7 @@ fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
         .is_some_and(|found| found.state == State::Cordoned)
     {
         warnings.push(format!(
-            "the cordon stays with the id {broker}; a later broker with that id takes replicas only once its \
+            "broker id {broker} remains cordoned; a new broker with that id gets no replicas until its \
              cordoned.log.dirs is removed"
         ));
     }
@@ -437,22 +439,23 @@ fn hindrance(partition: &Partition, plan: &Plan, leaving: i32) -> Hindrance {
 impl Hindrance {
     fn reason(self, disk_percent_max: u64) -> String {
         match self {
-            Self::Moving => "a move is under way".to_owned(),
-            Self::SilentLeader => "the leader has not listed its replica".to_owned(),
-            Self::NoLeader => "no replica in sync serves, so there is nothing to copy from; start one".to_owned(),
+            Self::Moving => "a reassignment is in progress".to_owned(),
+            Self::SilentLeader => "the leader has not reported its replica".to_owned(),
+            Self::NoLeader => "no in-sync replica is online to copy from; start a broker that has one".to_owned(),
             Self::TooFewBrokers => {
-                "every broker that serves, and is not excluded, cordoned or draining, has a replica already; add a broker, \
-                 or lower the number of replicas"
+                "every running broker that is not excluded, cordoned or draining already has a replica; add a \
+                 broker, or lower the replication factor"
                     .to_owned()
             }
-            Self::Cordoned(id) => format!("the controller refuses a move while broker {id} is cordoned; remove its cordoned.log.dirs"),
+            Self::Cordoned(id) => format!("the controller rejects reassignments while broker {id} is cordoned; \
+                remove its cordoned.log.dirs"),
             Self::Unregistered(id) => format!("a replica is on broker {id}, which is not registered; reassign it"),
             Self::NoRoom if disk_percent_max >= DISK_PERCENT_LAST => format!(
-                "no other broker has room below {DISK_PERCENT_LAST} % of its disk, and no move fills one further; add a broker or \
+                "no other broker has space below the hard limit of {DISK_PERCENT_LAST} % disk usage; add a broker or \
                  a disk"
             ),
             Self::NoRoom => format!(
-                "no other broker has room below {disk_percent_max} % of its disk; see klamm.balance.disk.max.percent"
+                "no other broker has space below {disk_percent_max} % disk usage; see klamm.balance.disk.max.percent"
             ),
         }
     }

@@ -103,7 +103,7 @@ impl<'e> Execution<'e> {
                 drain::first_holder(self.admin, &modes::among(&settings, DRAINING)).await?
             {
                 let reason = format!(
-                    "the cluster is draining broker {id}; wait until it is empty, or cancel that"
+                    "the cluster is draining broker {id}; wait until it is empty, or cancel the drain"
                 );
                 return Err(Error::Obstacles(vec![reason]));
             }
@@ -245,10 +245,12 @@ pub(super) async fn carry_out(
         if overseer.order() != Order::Go {
             return Err(Error::BalanceStopped);
         } else if picture.brokers_that(State::answers) != planned_for {
-            return Err(Error::BalanceOutdated("a broker has come or gone"));
+            return Err(Error::BalanceOutdated("a broker has joined or left"));
         } else if !picture.under_way.is_empty() && first.reason > Reason::Drain {
             // Repairs come first in a plan, and only they go on beside a user's reassignments.
-            return Err(Error::BalanceOutdated("other reassignments are under way"));
+            return Err(Error::BalanceOutdated(
+                "other reassignments are in progress",
+            ));
         }
 
         left.retain(|step| {

@@ -34,7 +34,7 @@ pub fn begin(admin: &Admin, broker: i32) -> Operation<'_, ()> {
             Ok(())
         } else {
             Err(Error::Obstacles(vec![
-                "maintenance mode needs Klamm 0.2.0 on all nodes".to_owned(),
+                "maintenance mode requires Klamm 0.2.0 or later on all nodes".to_owned(),
             ]))
         }
     })

@@ -65,7 +65,7 @@ async fn until_shown(admin: &Admin, list: &str, broker: i32, is_listed: bool) ->
     while entries_of(admin, list, broker).await?.is_empty() == is_listed {
         if Instant::now() >= deadline {
             let reason = format!(
-                "the controller has changed {list}, and the brokers do not show it; try again"
+                "the controller has changed {list}, but the brokers have not applied the change yet; try again"
             );
             return Err(Error::Obstacles(vec![reason]));
         }

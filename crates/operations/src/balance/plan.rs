@@ -188,7 +188,9 @@ impl Plan {
         let mut notes = notes(picture, &model);
         let resting = options.resting_brokers.iter();
         notes.extend(resting.map(|id| {
-            format!("broker {id} is in maintenance; nothing is evened out until that ends")
+            format!(
+                "broker {id} is in maintenance; load balancing is paused until the maintenance ends"
+            )
         }));
         Self {
             brokers: changes(picture, &model),
@@ -434,7 +436,7 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
         notes.extend(match state {
             _ if host.is_leaving => (held > 0).then(|| {
                 format!(
-                    "{held} replicas cannot leave broker {id} now; klamm broker decommission {id} says why"
+                    "{held} replicas cannot be moved off broker {id} now; klamm broker decommission {id} shows why"
                 )
             }),
             State::Serving if (held as f64) < band.even - band.width && model.lacks_room(index) => {
@@ -442,15 +444,15 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
             }
             State::Serving => None,
             State::Excluded => Some(format!("broker {id} is excluded, so it gets no replicas")),
-            State::Cordoned => Some(format!("broker {id} is cordoned, so its partitions stay as they are")),
+            State::Cordoned => Some(format!("broker {id} is cordoned, so its partitions are not moved")),
             // The remaining brokers are silent, fenced or unregistered. A lost one has been away for too long.
             _ if held == 0 => None,
             _ if host.is_lost => Some(format!(
-                "{held} replicas of broker {id} are not rebuilt: their partitions are excluded, moving or \
-                 without a leader, or no other broker has room for them"
+                "{held} replicas of broker {id} cannot be rebuilt: their partitions are excluded, being reassigned \
+                 or offline, or no other broker has enough disk space"
             )),
             _ => Some(format!(
-                "broker {id} is {state}; nothing is evened out until it serves or holds nothing"
+                "broker {id} is {state}; load balancing is paused until it is back or holds no replicas"
             )),
         });
 
@@ -461,7 +463,7 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
             .filter(|&(_, disk)| model.is_full(disk))
         {
             notes.push(format!(
-                "{} of broker {id} stays more than {} % full: no other disk has room for its replicas",
+                "{} of broker {id} remains more than {} % full: no other disk has space for its replicas",
                 directory.path, model.disk_percent_max
             ));
         }
@@ -478,11 +480,11 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
         .filter(|partition| !partition.is_moving && !partition.is_in_sync())
         .count();
     for (count, what) in [
-        (moving, "that are being moved"),
+        (moving, "that are being reassigned"),
         (lagging, "with replicas out of sync"),
     ] {
         if count > 0 {
-            notes.push(format!("partitions {what} are not evened out: {count}"));
+            notes.push(format!("partitions {what} are not balanced: {count}"));
         }
     }
     notes

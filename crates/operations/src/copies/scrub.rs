@@ -175,7 +175,7 @@ impl Started {
                         false
                     }
                     Stage::Forgotten => {
-                        let why = "has restarted during its scrub".to_owned();
+                        let why = "restarted during its scrub".to_owned();
                         self.outcome.failed.insert(*id, why);
                         false
                     }

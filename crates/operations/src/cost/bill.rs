@@ -202,13 +202,13 @@ impl Measurement {
     pub fn bill(&self, prices: Prices) -> Result<Bill, String> {
         if self.racks < 2 {
             return Err(
-                "the brokers are not in two or more racks; set broker.rack on each to its zone"
+                "the brokers do not span two or more racks; set broker.rack on each broker to its zone"
                     .to_owned(),
             );
         }
         if self.brokers.is_empty() {
             return Err(format!(
-                "no broker has told its traffic: {}",
+                "no broker has reported its traffic: {}",
                 self.gaps.join("; ")
             ));
         }
@@ -262,7 +262,8 @@ impl Measurement {
             topic: None,
             saves_per_month: 0.0,
             text: format!(
-                "klamm.rack.subnets names the rack {rack}, which no broker has, so all its traffic counts"
+                "klamm.rack.subnets lists the rack {rack}, which has no broker, so all its traffic counts as \
+                 cross-zone"
             ),
         }));
         advice.sort_by(|one, other| other.saves_per_month.total_cmp(&one.saves_per_month));
@@ -355,8 +356,9 @@ impl Measurement {
         if topic.is_relayed {
             let share = direct / (direct + store);
             let text = format!(
-                "it is relayed, but {:.0} % of its replication goes directly: a broker leads less than {}, a follower \
-                 catches up, the wait would throttle a producer, or the store fails (see klamm doctor){}",
+                "it is relayed, but {:.0} % of its replication bypasses the relay: a broker leads less than {}, a \
+                 follower is catching up, the delay would throttle a producer, or the object store is failing (see \
+                 klamm doctor){}",
                 share * 100.0,
                 self.shown_relay_rate_min(),
                 self.producers_needs(topic),
@@ -371,7 +373,7 @@ impl Measurement {
             Some((saving, text))
         } else {
             let text = format!(
-                "relaying it would not pay: that needs {} on a broker",
+                "relaying it would not pay off: that requires {} on a broker",
                 self.shown_relay_rate_min()
             );
             Some((0.0, text))
@@ -412,9 +414,9 @@ impl Measurement {
 
         let batch_bytes = topic.bytes.produced.sum() / topic.batches;
         let limited = if in_flight > JAVA_IN_FLIGHT {
-            "an idempotent producer has 5 (Java) or 1 (librdkafka)"
+            "an idempotent producer allows 5 (Java) or 1 (librdkafka)"
         } else {
-            "an idempotent producer of librdkafka has 1"
+            "an idempotent librdkafka producer allows 1"
         };
         let remedy = if batch_bytes < LARGE_BATCH_BYTES {
             "set batch.size=1000000 and linger.ms=100"
@@ -433,7 +435,7 @@ impl Measurement {
         let needs = if self.brokers.iter().all(|broker| broker.has_store) {
             ""
         } else {
-            "; the brokers need the store of tiered storage first"
+            "; first configure the object store for tiered storage on the brokers"
         };
         format!("{change}, which delays acknowledgements by up to a second{needs}")
     }

@@ -110,7 +110,7 @@ fn the_relay_is_advised_with_what_the_measured_batches_need() {
     );
     let large = relay_advice(3e6, 1e6);
     assert!(
-        large.contains("of librdkafka has 1, so first add partitions"),
+        large.contains("idempotent librdkafka producer allows 1, so first add partitions"),
         "{large}"
     );
     assert!(!relay_advice(1.5e6, 1e6).contains("in flight"));

@@ -94,7 +94,7 @@ fn parsed(entries: &[&AclEntry]) -> Result<Vec<Acl>, Error> {
     let unknown = |entry: &AclEntry| {
         let refusal = Refusal {
             code: ErrorCode::INVALID_REQUEST,
-            message: Some("it has a name that Kafka does not know".to_owned()),
+            message: Some("it contains a value that Kafka does not recognise".to_owned()),
         };
         Error::Refused(vec![(format!("ACL {entry}"), refusal)])
     };

@@ -159,7 +159,7 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
     };
     let client = cluster
         .registry
-        .ok_or_else(|| failed(&"no schema registry is named"))?;
+        .ok_or_else(|| failed(&"no schema registry was specified"))?;
 
     let outcome = match change {
         Change::SubjectSettings(subject, differences) => {
@@ -183,7 +183,7 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
             .map_err(|error| failed(&error))?;
         if stored.is_some_and(|stored| !has_rules(&stored)) {
             return Err(failed(
-                &"the registry has stored the schema, and dropped its rules",
+                &"the registry stored the schema, but dropped its rules",
             ));
         }
     }

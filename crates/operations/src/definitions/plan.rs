@@ -109,7 +109,7 @@ impl Plan {
             (Some(have), Some(want)) => plan.schemas(have, want),
             (None, Some(_)) => plan
                 .obstacles
-                .push("there are schemas, and no schema registry is named".to_owned()),
+                .push("the file defines schemas, but no schema registry was specified".to_owned()),
             (_, None) => {}
         }
 
@@ -119,7 +119,7 @@ impl Plan {
         match (&have.acls, &want.acls) {
             (Some(have), Some(want)) => plan.acls(have, want),
             (None, Some(want)) if !want.is_empty() => plan.obstacles.push(
-                "there are ACLs, and the cluster has no authorizer; set authorizer.class.name on its nodes"
+                "the file defines ACLs, but the cluster has no authorizer; set authorizer.class.name on its nodes"
                     .to_owned(),
             ),
             _ => {}
@@ -161,7 +161,7 @@ impl Plan {
                 // `have` names every serving broker, also one without settings.
                 None if is_broker && name != ALL_BROKERS && !wanted.is_empty() => {
                     self.obstacles.push(format!(
-                        "broker {name} has settings, and is not serving in this cluster"
+                        "the file has settings for broker {name}, which is not running in this cluster"
                     ))
                 }
                 present => {
@@ -214,7 +214,7 @@ impl Plan {
                 .filter(|(a, b)| a != b)
             {
                 self.obstacles.push(format!(
-                    "topic {name} has the replication factor {from}, and {to} needs a reassignment of its partitions"
+                    "topic {name} has replication factor {from}; changing it to {to} requires a partition reassignment"
                 ));
             }
         }

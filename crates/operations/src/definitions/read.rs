@@ -249,7 +249,7 @@ async fn settings(
                         own.insert(entry.name, value);
                     }
                     _ => unread.push(format!(
-                        "{} keeps the value of {} secret",
+                        "{} does not return the value of {}, which is secret",
                         name_of(&resource),
                         entry.name
                     )),

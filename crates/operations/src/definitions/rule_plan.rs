@@ -112,7 +112,8 @@ impl Plan {
         }
         if present.is_empty() && !knows_rules(admin).await? {
             self.obstacles.push(
-                "there are rules for topics, and the cluster would ignore them; they need Klamm 0.3.0 or later".to_owned(),
+                "the file defines topic rules, but the cluster would ignore them; they require Klamm 0.3.0 or \
+                 later".to_owned(),
             );
             return Ok(());
         }
@@ -148,7 +149,7 @@ impl Plan {
                     self.obstacles.push(refusal.to_string())
                 }
                 (Ok(()), Err(refusal)) => self.warnings.push(format!(
-                    "{refusal}; it is accepted, because a new rule begins after the file's topics"
+                    "{refusal}; it is accepted, because new rules are applied after the file's topics"
                 )),
                 // The change is allowed, or the cluster's dry run will name the refusal.
                 _ => {}

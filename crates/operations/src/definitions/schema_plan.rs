@@ -44,7 +44,8 @@ impl Plan {
                         .or_insert((name, &version.schema));
                     if !are_same(schema, &version.schema) {
                         self.obstacles.push(format!(
-                            "subject {name}: id {id} is another schema, of subject {other}; a changed schema is a new version without an id"
+                            "subject {name}: id {id} belongs to a different schema, in subject {other}; add a \
+                             changed schema as a new version without an id"
                         ));
                         continue;
                     }
@@ -139,7 +140,7 @@ impl Plan {
                     subject => format!("subject {subject}"),
                 };
                 self.obstacles.push(format!(
-                    "{owner} has the mode {mode}, which refuses `{change}`; set its mode to {READ_WRITE} first"
+                    "{owner} is in mode {mode}, which does not allow `{change}`; set its mode to {READ_WRITE} first"
                 ));
             }
         }
@@ -231,7 +232,7 @@ impl Plan {
             });
             if ready.is_empty() {
                 return self.obstacles.push(format!(
-                    "the references of subject {} form a circle",
+                    "the references of subject {} form a cycle",
                     waiting[0].0
                 ));
             }
@@ -307,7 +308,7 @@ fn find<'s>(subject: &'s Subject, wanted: &Version) -> Result<Option<&'s Version
         .find(|version| version.version == Some(number))
     {
         Some(found) if !are_same(&found.schema, &wanted.schema) => Err(format!(
-            "version {number} is another schema; a changed schema is a new version"
+            "version {number} has a different schema; add a changed schema as a new version"
         )),
         Some(Version { id: Some(id), .. }) if wanted.id.is_some_and(|wanted| wanted != *id) => Err(
             format!("version {number} has the id {id}, which cannot change"),

@@ -113,19 +113,19 @@ fn faults_are_named_with_their_line() {
         ("topics:\n", "line 1: expected lines of NAME: VALUE"),
         ("topics: {}\nacls:\n", "line 2: expected a list"),
         ("topic: {}", "did you mean topics?"),
-        (
-            "topics:\n  a: {}\n  a: {}",
-            "line 3: a stands here a second time",
-        ),
+        ("topics:\n  a: {}\n  a: {}", "line 3: duplicate key a"),
         (
             "topics:\n  a:\n    partitions: 1.5",
-            "line 3: expected a whole number",
+            "line 3: expected a positive integer",
         ),
         (
             "topics:\n  a:\n    settings:\n      retention.ms: soon",
             "line 4: ",
         ),
-        ("topics: {}\n---\nacls: []", "line 3: a second document"),
+        (
+            "topics: {}\n---\nacls: []",
+            "line 3: found a second YAML document",
+        ),
         ("brokers: {default: {ssl.key.password: x}}", "is a secret"),
         ("brokers: {all: {}}", "expected a broker's id"),
         (
@@ -140,7 +140,7 @@ fn faults_are_named_with_their_line() {
         ("quotas: [{producer_byte_rate: 1}]", "a quota needs user"),
         (
             &format!("a0: &a0 {}\n{doubling}", "x".repeat(100_000)),
-            "aliases copy too much",
+            "aliases expand to too much data",
         ),
         (&"[".repeat(100), "nested too deeply"),
     ];
@@ -223,7 +223,8 @@ fn schemas_follow_their_references_and_keep_their_ids() {
     assert!(
         taken
             .iter()
-            .any(|it| it.starts_with("! subject m: id 7 is another schema, of subject x")),
+            .any(|it| it
+                .starts_with("! subject m: id 7 belongs to a different schema, in subject x")),
         "{taken:?}"
     );
 }
@@ -243,7 +244,7 @@ fn a_change_that_the_mode_refuses_is_an_obstacle() {
     assert_eq!(
         obstacles("a: {settings: {mode: READONLY}, versions: [{schema: '2'}]}"),
         [
-            "! subject a has the mode READONLY, which refuses `+ subject a: AVRO schema`; \
+            "! subject a is in mode READONLY, which does not allow `+ subject a: AVRO schema`; \
              set its mode to READWRITE first"
         ]
     );
@@ -338,7 +339,7 @@ async fn a_schema_is_not_checked_before_its_reference_in_the_same_context_exists
     let obstacles = validate::check_schemas(&client, &have.schemas.unwrap(), &plan.changes).await;
     assert_eq!(
         obstacles.unwrap(),
-        ["subject :.dev:money refuses the new schema: no"]
+        ["subject :.dev:money rejects the new schema: no"]
     );
 }
 
@@ -373,7 +374,7 @@ fn references_to_registered_versions_form_no_circle() {
     );
     assert_eq!(
         plan(have, &want.replace("version: 1", "version: 2"), false),
-        ["! the references of subject a form a circle"]
+        ["! the references of subject a form a cycle"]
     );
 }
 

@@ -163,7 +163,7 @@ pub(super) async fn check_schemas(
                 if has_its_references && version.id.is_none() {
                     match client.incompatibilities(name, &version.schema).await {
                         Ok(reasons) if checks_history && !reasons.is_empty() => obstacles.push(
-                            format!("subject {name} refuses the new schema: {}", reasons[0]),
+                            format!("subject {name} rejects the new schema: {}", reasons[0]),
                         ),
                         // The codes 422xx mean an invalid request, and 404xx a subject that does not exist yet.
                         Err(klamm_serdes::Error::Refused {
@@ -190,11 +190,12 @@ pub(super) async fn check_schemas(
 async fn consequence(cluster: Cluster<'_>, change: &Change) -> Result<Option<String>, Error> {
     let topic = |name: &String| name_of(&ConfigResource::topic(name));
     Ok(match change {
-        Change::DeleteTopic(name) => {
-            Some(format!("{} is deleted with all its records", topic(name)))
-        }
+        Change::DeleteTopic(name) => Some(format!(
+            "{} will be deleted with all its records",
+            topic(name)
+        )),
         Change::AddPartitions(name, _, to) => Some(format!(
-            "{} gets {to} partitions, so keys go to other ones",
+            "{} will have {to} partitions, so keys will map to different partitions",
             topic(name)
         )),
         Change::Settings(resource, differences)
@@ -206,7 +207,7 @@ async fn consequence(cluster: Cluster<'_>, change: &Change) -> Result<Option<Str
                 retention::deleting(cluster.admin, resource, &alterations(differences)).await?;
             (!deleting.is_empty()).then(|| {
                 format!(
-                    "{} keeps fewer records ({})",
+                    "{} will retain fewer records ({})",
                     name_of(resource),
                     deleting.join(", ")
                 )

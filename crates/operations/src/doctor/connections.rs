@@ -26,7 +26,8 @@ pub(super) fn judge_logins(node: i32, condition: &Condition) -> Option<Finding> 
     let what = format!("Node {node} cannot open new connections to other nodes: {failure}");
     let finding = Finding::new(Critical, "node-login-fails", what)
         .because("Its existing connections still work, but the next restart or network interruption can cause an outage.")
-        .step("restart no node; restore the nodes' user with its previous password, or renew their certificates")
+        .step("do not restart any node; restore the inter-broker user's previous password, or renew the node \
+            certificates")
         .run("klamm user list");
     Some(finding)
 }

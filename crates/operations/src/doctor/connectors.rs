@@ -43,7 +43,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         .map(|group| &group.id)
         .collect();
     if !has_statuses && !workers.is_empty() {
-        let reason = "no visible topic with `status` in its name has their statuses";
+        let reason = "no accessible topic with `status` in its name contains their statuses";
         report.unchecked.push(format!(
             "the gaps and failures of the connectors of {}: {reason}",
             names(&workers)
@@ -70,7 +70,7 @@ fn judge_failure(connector: &str) -> Finding {
     let what = format!("The connector {connector} or one of its tasks has failed");
     Finding::new(Warning, "connector-failed", what)
         .because("A failed task moves no records.")
-        .step("with the --url of a worker, this shows the error:")
+        .step("to see the error, run this with the --url of a worker:")
         .run(describe_command(connector))
 }
 
@@ -109,8 +109,8 @@ fn judge_gaps(
     );
     finding
         .because(format!(
-            "Its topics lack changes of the database, so their copies may be wrong.{reported}"
+            "Its topics are missing database changes, so downstream data may be wrong.{reported}"
         ))
-        .step("with the --url of a worker, this names each one and how to close it:")
+        .step("to list each one and its fix, run this with the --url of a worker:")
         .run(describe_command(connector))
 }

@@ -53,12 +53,12 @@ fn judge_suspects(survey: &Survey, picture: &Picture) -> Option<Finding> {
     let (severity, consequence) = if is_leader_suspect {
         (
             Critical,
-            "A suspect replica leads, and its consumers wait for the repair.",
+            "A suspect replica is the leader, so its consumers are blocked until it is repaired.",
         )
     } else {
         (
             Warning,
-            "These records have fewer copies until they are repaired.",
+            "The affected records have fewer intact replicas until the repair completes.",
         )
     };
 
@@ -68,15 +68,16 @@ fn judge_suspects(survey: &Survey, picture: &Picture) -> Option<Finding> {
         names(&partitions)
     );
     let finding = Finding::new(severity, "replicas-suspect", what)
-        .because(format!("{consequence} For example {example}."))
+        .because(format!("{consequence} Example: {example}."))
         .run("klamm cluster events --kind repair");
     Some(if waiting.is_some() {
         finding
-            .step("start the brokers that the repair waits for; only if they are gone for good, at the price of records:")
+            .step("start the brokers that the repair is waiting for; only if they are permanently gone, accept the \
+                data loss:")
             .run(accept_command(example))
     } else {
         finding
-            .step("the brokers repair them by themselves; check the disks that the events name")
+            .step("the brokers repair these replicas automatically; check the disks listed in the events")
             .run("until klamm cluster health; do sleep 5; done")
     })
 }
@@ -96,11 +97,11 @@ fn judge_losses(survey: &Survey) -> Option<Finding> {
 
     let finding = Finding::new(Critical, "offsets-lost", what)
         .because(format!(
-            "No replica had them, so consumers do not get them. For example {first}."
+            "These offsets are missing from every replica, so consumers skip them. Example: {first}."
         ))
         .step("note the offsets, and restore their records from a backup if you need them:")
         .run("klamm partition accept-loss --all")
-        .step("then end this finding:")
+        .step("then accept the loss to clear this finding:")
         .run(command);
     Some(finding)
 }
@@ -116,15 +117,16 @@ fn judge_elections(survey: &Survey) -> Option<Finding> {
     awaited.dedup();
 
     let what = format!(
-        "{} an election that waits for broker {}",
+        "{} a leader election that is waiting for broker {}",
         have(elections.len(), "partition"),
         names(&awaited)
     );
     let finding = Finding::new(Critical, "election-waits", what)
         .because(format!(
-            "No online replica is known to have all committed records, and the best log may be there. For example {first}."
+            "No online replica is known to have all committed records, and an offline broker may have the most \
+             complete log. Example: {first}."
         ))
-        .step("start those brokers; only if their disks are lost, take the best of the other logs:")
+        .step("start those brokers; only if their disks are lost, elect the most complete remaining replica:")
         .run(format!(
             "klamm partition elect-leader --unclean {}{}:{}",
             end_of_options(&first.topic),
@@ -143,9 +145,10 @@ fn judge_load_failure(failure: &LoadFailure) -> Finding {
     } = failure;
     let what = format!("Broker {broker} cannot load the coordinator of {topic}-{partition}");
     Finding::new(Critical, "coordinator-unloadable", what)
-        .because(format!("The groups or transactions of that partition are not served: {cause}."))
-        .step("no repair helps, since all replicas have that record; if a later release wrote it, run that release again")
-        .step(format!("otherwise look at it on broker {broker}:"))
+        .because(format!("The groups or transactions stored in that partition are unavailable: {cause}."))
+        .step("a repair cannot help, because all replicas contain that record; if a newer release wrote it, run that \
+            release again")
+        .step(format!("otherwise inspect the log on broker {broker}:"))
         .run(format!("klamm log dump LOG_DIRECTORY/{topic}-{partition}"))
 }
 
@@ -160,9 +163,9 @@ fn judge_scrubs(survey: &Survey) -> Option<Finding> {
         shown_duration(age_ms)
     );
     let finding = Finding::new(Warning, "scrub-overdue", what)
-        .because("Damage to old records stays unnoticed, until another replica may be damaged too.")
+        .because("Corruption of old records goes undetected, possibly until another replica is damaged too.")
         .run("klamm cluster scrub --status")
-        .step("if the scrub runs, it is too slow for the size of the logs:")
+        .step("if the scrub is running, it is too slow for the size of the logs; raise its rate:")
         .run("klamm config set --cluster klamm.scrub.bytes.per.second=BYTES");
     Some(finding)
 }

@@ -35,7 +35,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     // For brokers that gave no condition, these facts are listed as unchecked.
     if patient.options.sample.is_zero() {
         report.note_untold(
-            "certificates, and the growth of disks without a sample",
+            "certificates, and disk growth (no sample was taken)",
             &conditions,
             &patient.picture,
         );
@@ -49,7 +49,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 }
                 // The broker has refused, or has not answered in time (`None`).
                 failed => report.missed(
-                    &format!("the growth of broker {id}"),
+                    &format!("the disk growth of broker {id}"),
                     failed.and_then(Result::err),
                 ),
             }
@@ -94,7 +94,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 
             if directory.state.is_ok() && total_bytes == 0 {
                 report.unchecked.push(format!(
-                    "the room in {}: broker {id} does not tell it",
+                    "the free space in {}: broker {id} does not report it",
                     directory.path
                 ));
             }
@@ -115,9 +115,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             Finding::new(
                 Critical,
                 "node-sick",
-                format!("Node {id} reports a trouble: {}", trouble.trim_end_matches('.')),
+                format!("Node {id} is degraded: {}", trouble.trim_end_matches('.')),
             )
-            .because("The controller moves its leaders to healthier brokers, if there are any. It comes back by itself once the fault is gone, unless a log directory is offline.")
+            .because("The controller moves leadership to healthier brokers, if there are any. The node recovers \
+                automatically once the fault is fixed, unless a log directory is offline.")
             .run("klamm cluster events")
             .step(format!("fix the disk or the network of node {id}"))
         }));
@@ -150,8 +151,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 
         report.findings.extend(condition.losses.iter().map(|loss| {
             Finding::new(Critical, "records-lost", format!("When node {id} started, {loss}"))
-                .because("Unless the replica was still catching up, its journal was missing, or its disk has lost synced writes. The records are gone if this node was their last leader.")
-                .step(format!("check the disk, and restore the records from a backup if they are gone; a restart of node {id} ends this finding"))
+                .because("Unless the replica was still catching up, this means that its journal was missing or that \
+                    its disk lost synced writes. The records are lost if this node was their last leader.")
+                .step(format!("check the disk, and restore any lost records from a backup; restarting node {id} \
+                    clears this finding"))
                 .run("klamm cluster events")
         }));
         report.findings.extend(
@@ -180,23 +183,25 @@ fn judge_listeners(id: i32, troubles: &[String]) -> Option<Finding> {
     }
 
     let what = format!(
-        "Node {id} does not listen as its settings say: {}",
+        "The listeners of node {id} do not match its configuration: {}",
         troubles.join(". ")
     );
     let finding = Finding::new(Warning, "listener-fails", what)
-        .because("Clients may find no listener, or one with outdated certificates and rules.")
-        .step("remove the cause, or take the change back; the node follows by itself")
-        .step("advertised.listeners changes only in the node's file, together with listeners, and needs a restart");
+        .because("Clients may be unable to connect, or may reach a listener with outdated certificates and settings.")
+        .step("fix the cause or revert the change; the node updates its listeners automatically")
+        .step("to change advertised.listeners, edit it together with listeners in the node's configuration file, and \
+            restart the node");
     Some(finding)
 }
 
 pub(super) fn judge_look_ups(id: i32, troubles: &[String]) -> Option<Finding> {
     let what = format!(
-        "The name servers of node {id} are slow or fail: {}",
+        "DNS lookups on node {id} are slow or failing: {}",
         troubles.first()?
     );
     let finding = Finding::new(Warning, "look-ups-fail", what)
-        .because("The node keeps the addresses that it has. It cannot reach a node that moves, nor any after its own restart.")
+        .because("The node keeps using cached addresses. It cannot reach a node whose address changes, or any node \
+            after it restarts.")
         .step(format!("check the name servers in /etc/resolv.conf of node {id}"));
     Some(finding)
 }
@@ -213,8 +218,8 @@ pub(super) fn judge_clocks(conditions: &Answers<Condition>) -> Option<Finding> {
     (seconds >= CLOCK_DIFFERENCE_SECONDS_MAX).then(|| {
         let what = format!("The clock of node {behind} is {seconds} s behind that of node {ahead}");
         Finding::new(Warning, "clocks-differ", what)
-            .because("Retention and expiry depend on the clocks, and a node that is an hour behind refuses records.")
-            .step("synchronise the clocks of all nodes; the events of each carry its own time:")
+            .because("Retention and expiry depend on the clocks, and a node that is an hour behind rejects records.")
+            .step("synchronise the clocks of all nodes; each node's events show its own time:")
             .run("klamm cluster events")
     })
 }
@@ -234,7 +239,7 @@ pub(super) fn judge_disk(
             format!("The log directory {name} is offline"),
         )
         .because(format!(
-            "The broker answers {refusal}, and serves none of the replicas there."
+            "The broker returns {refusal}, and serves none of the replicas in that directory."
         ));
         return Some(
             finding
@@ -258,7 +263,7 @@ pub(super) fn judge_disk(
         };
 
     let free = shown_bytes(disk.usable_bytes);
-    let consequence = "A full disk takes no records.";
+    let consequence = "Writes fail once the disk is full.";
     let finding = match full_in_ms {
         Some(ms) => {
             let left = shown_duration(ms);
@@ -266,8 +271,15 @@ pub(super) fn judge_disk(
             let to_the_minute = &time[.."YYYY-MM-DDTHH:MM".len()];
             let growth = shown_bytes(disk.growth_bytes.unsigned_abs());
             let period = shown_duration(disk.growth_ms);
-            Finding::new(severity, "disk-filling", format!("The disk under {name} will be full in {left}, at {to_the_minute}Z"))
-                .because(format!("It has {free} left, and grew by {growth} in {period}. That goes on unless retention sets in. {consequence}"))
+            Finding::new(
+                severity,
+                "disk-filling",
+                format!("The disk under {name} will be full in {left}, at {to_the_minute}Z"),
+            )
+            .because(format!(
+                "It has {free} left, and usage grew by {growth} in {period}. The growth will continue unless \
+                 retention starts deleting records. {consequence}"
+            ))
         }
         None if percent >= 85 => Finding::new(
             severity,
@@ -280,7 +292,7 @@ pub(super) fn judge_disk(
 
     Some(
         finding
-            .step("add room, or move replicas to emptier disks:")
+            .step("add disk space, or move replicas to emptier disks:")
             .run("klamm cluster balance --execute"),
     )
 }
@@ -332,7 +344,7 @@ pub(super) fn advise_retention(
     match largest {
         Some((topic, bytes)) => finding
             .step(format!(
-                "or keep less of {topic}, the largest topic there with {}:",
+                "or shorten the retention of {topic}, the largest topic on that disk ({}):",
                 shown_bytes(bytes.unsigned_abs())
             ))
             .run(format!(
@@ -372,8 +384,9 @@ pub(super) fn judge_certificate(
     );
     Some(
         finding
-            .because(format!("From {} on, clients and other nodes refuse {subject}.", format_time(*expires_ms)))
-            .step("replace the key store, or the trust store if that is a root CA; the node reads both again by itself. Check them there:")
+            .because(format!("From {} on, clients and other nodes will reject {subject}.", format_time(*expires_ms)))
+            .step("replace the key store, or the trust store if this is a root CA; the node reloads both \
+                automatically. Check them on that node:")
             .run(format!("klamm cert check --config server.properties --listener {listener} --server")),
     )
 }

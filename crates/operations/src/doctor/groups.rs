@@ -81,7 +81,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut flapping = flapping(&nodes::in_order(&answers), patient.now_ms);
     if patient.options.sample.is_zero() {
         report.note_untold(
-            "flapping groups without a sample",
+            "frequent group rebalances (no sample was taken)",
             &answers,
             &patient.picture,
         );
@@ -95,7 +95,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .filter(|(_, count)| *count >= CHANGES_MIN)
         {
             let period = shown_duration(patient.options.sample.as_millis() as i64);
-            let what = format!("changed its members {count} times in {period}");
+            let what = format!("changed its membership {count} times in {period}");
             flapping
                 .entry(group.clone())
                 .or_insert_with(|| flaps(group, &what, /* last */ ""));
@@ -124,7 +124,7 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
         .filter_map(|position| position.lag)
         .sum();
     let what = format!(
-        "Group {id} is {} and {records} records behind, most on {}",
+        "Group {id} is {} and {records} records behind, with the largest lag on {}",
         shown_duration(behind_ms),
         worst.partition
     );
@@ -138,7 +138,7 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
             Warning
         };
         let finding = Finding::new(severity, "group-behind", what)
-            .because("It has no members, so nothing reads for it.");
+            .because("It has no members, so nothing is consuming.");
         return Some(
             finding
                 .step("start its consumers; if it is no longer used:")
@@ -157,19 +157,21 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
     let finding = Finding::new(Warning, "group-behind", what);
     Some(if lag.group.protocol_type == SHARE {
         finding
-            .because("Its members finish records more slowly than they arrive.")
+            .because("Its members process records more slowly than they arrive.")
             .run(describe)
-            .step("add members, of which any number can share a partition, or make them faster")
+            .step("add members (any number can share a partition), or make them faster")
     } else if late * 2 < lag.positions.len() {
         finding
             .because(
-                "Most of its partitions keep up, so a member is stuck, or a key has most of the records.",
+                "Most of its partitions keep up, so either a member is stuck or one key has most of the records.",
             )
             .run(describe)
-            .step(format!("read the log of the member that has {}, and restart it", worst.partition))
+            .step(format!("check the log of the member that is assigned {}, and restart it", worst.partition))
     } else {
         finding
-            .because("Its members read more slowly than records arrive, or do not commit.")
+            .because(
+                "Its members consume more slowly than records arrive, or do not commit offsets.",
+            )
             .run(describe)
             .step(format!(
                 "add consumers, up to one for each of its {} partitions, or make them faster",
@@ -199,10 +201,11 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
 
     Some(
         Finding::new(Warning, "group-overtaken", what)
-            .because("They were deleted before it read them. With auto.offset.reset=latest it will skip the rest too.")
-            .step("with its consumers stopped, go on at the oldest record:")
+            .because("They were deleted before the group consumed them. With auto.offset.reset=latest it will also \
+                skip the remaining records.")
+            .step("stop its consumers, and resume from the oldest record:")
             .run(format!("klamm group reset-offsets{chosen} --to-earliest --execute {}{}", end_of_options(id), word(id)))
-            .step("and keep records for longer:")
+            .step("and increase the retention:")
             .run(format!("klamm config set {} retention.ms=DURATION", topic_option(topic))),
     )
 }
@@ -226,9 +229,11 @@ pub(super) fn judge_lead(lag: &GroupLag) -> Option<Finding> {
     let id = &lag.group.id;
     let chosen = partition_options(&partitions);
     (!partitions.is_empty()).then(|| {
-        Finding::new(Warning, "group-ahead", format!("Group {id} has an offset beyond the end of {}", names(&partitions)))
-            .because("The log was truncated or restored, or the offset is of another cluster. Its lag shows as 0, and it may skip the records up to that offset.")
-            .step("with its consumers stopped, go on at the end, or with --to-earliest at the oldest record:")
+        Finding::new(Warning, "group-ahead", format!("Group {id} has a committed offset beyond the log end of \
+            {}", names(&partitions)))
+            .because("The log was truncated or restored, or the offset comes from another cluster. The group's lag \
+                shows as 0, and it may skip the records up to that offset.")
+            .step("stop its consumers, and resume from the log end (or from the oldest record with --to-earliest):")
             .run(format!("klamm group reset-offsets{chosen} --to-latest --execute {}{}", end_of_options(id), word(id)))
     })
 }
@@ -271,9 +276,10 @@ pub(super) fn flapping(events: &[Event], now_ms: i64) -> BTreeMap<String, Findin
 
 fn flaps(group: &str, what: &str, last: &str) -> Finding {
     Finding::new(Warning, "group-flapping", format!("Group {group} {what}"))
-        .because(format!("Each rebalance pauses partitions and repeats records. Members crash, or take longer than max.poll.interval.ms.{last}"))
+        .because(format!("Each rebalance pauses partitions and redelivers records. Members are crashing or exceeding \
+            max.poll.interval.ms.{last}"))
         .run(format!("klamm group describe --members {}{}", end_of_options(group), word(group)))
-        .step("fix the member that leaves: lower max.poll.records, or set group.instance.id if it restarts")
+        .step("fix the member that keeps leaving: lower max.poll.records, or set group.instance.id if it restarts")
 }
 
 /// Counts how often a group's members change during the sample.

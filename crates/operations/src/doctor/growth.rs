@@ -24,14 +24,13 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
 
     let finding = |((user, client_id), (per_hour, refused)): ((&str, &str), (i64, i64))| {
         let what = format!(
-            "Client {client_id:?} of user {user:?} has taken {per_hour} producer ids within an hour"
+            "Client {client_id:?} of user {user:?} has requested {per_hour} producer ids within an hour"
         );
-        let advice =
-            "change that program so that it keeps one producer, and opens none for each request";
+        let advice = "change that application to reuse one producer instead of creating one for each request";
 
         if refused > 0 {
             let why = format!(
-                "The brokers have refused it {refused} more, so its new producers cannot write."
+                "The brokers have rejected {refused} more requests, so its new producers cannot write."
             );
             let finding = Finding::new(Critical, "producer-ids", what)
                 .because(why)
@@ -46,10 +45,10 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
         (per_hour >= PRODUCER_IDS_PER_HOUR_MAX).then(|| {
             Finding::new(Warning, "producer-ids", what)
                 .because(
-                    "Each partition that it writes to keeps them in memory for producer.id.expiration.ms.",
+                    "Each partition that it writes to keeps those ids in memory for producer.id.expiration.ms.",
                 )
                 .step(advice)
-                .step("until then, limit the ids that each broker gives a client:")
+                .step("until then, limit the producer ids that each broker gives a client:")
                 .run("klamm config set --cluster klamm.producer.ids.per.hour.max=NUMBER")
         })
     };
@@ -72,11 +71,12 @@ pub(super) fn judge_compactions(conditions: &[&Condition]) -> Vec<Finding> {
         Finding::new(
             Warning,
             "compaction-waits",
-            format!("Compaction waits for broker {id} in {}", names(&partitions)),
+            format!("Compaction is waiting for broker {id} in {}", names(&partitions)),
         )
-        .because("Tombstones and transaction markers stay until every replica has them, so these logs grow.")
+        .because("Tombstones and transaction markers are kept until every replica has them, so these logs keep \
+            growing.")
         .step(format!(
-            "start broker {id}, or repair its disk. If it is gone for good, give each topic other replicas:"
+            "start broker {id}, or repair its disk. If it is permanently gone, reassign each topic to other brokers:"
         ))
         .run(
             "klamm partition reassign --topic TOPIC --to OTHER_BROKERS --replication-factor NUMBER --execute",
@@ -92,11 +92,12 @@ pub(super) fn judge_uncleanable(id: i32, folders: &[String]) -> Option<Finding> 
     );
     Some(
         Finding::new(Warning, "compaction-fails", what)
-            .because("A batch there is damaged, so consumers cannot read it, and the log grows.")
+            .because("The log contains a corrupt batch, which consumers cannot read, and it keeps growing.")
             .step("find the batch on that broker's machine:")
             .run("klamm log verify FOLDER")
             .step(
-                "if another replica is in sync and intact, stop the broker, remove that folder, and start it",
+                "if another replica is in sync and intact, stop the broker, remove that directory, and start the \
+                 broker again",
             ),
     )
 }
@@ -137,7 +138,7 @@ mod tests {
         };
         assert_eq!(
             finding.what,
-            r#"Client "shop-" of user "alice" has taken 10000 producer ids within an hour"#
+            r#"Client "shop-" of user "alice" has requested 10000 producer ids within an hour"#
         );
         assert_eq!(judge_producer_ids(&[&taking(5, 1)])[0].severity, Critical);
     }

@@ -34,28 +34,28 @@ const INTERNAL: [Internal; 4] = [
         name: "__consumer_offsets",
         factor: "offsets.topic.replication.factor",
         minimum: None,
-        consequence: "no group works",
+        consequence: "consumer groups cannot work",
         need: Need::Always,
     },
     Internal {
         name: "__share_group_state",
         factor: "share.coordinator.state.topic.replication.factor",
         minimum: Some("share.coordinator.state.topic.min.isr"),
-        consequence: "the members of share groups get no records",
+        consequence: "share group members receive no records",
         need: Need::ShareGroups,
     },
     Internal {
         name: "__transaction_state",
         factor: "transaction.state.log.replication.factor",
         minimum: Some("transaction.state.log.min.isr"),
-        consequence: "no transaction begins",
+        consequence: "producers cannot start transactions",
         need: Need::Unknown,
     },
     Internal {
         name: "__remote_log_metadata",
         factor: "rlmm.config.remote.log.metadata.topic.replication.factor",
         minimum: Some("rlmm.config.remote.log.metadata.topic.min.isr"),
-        consequence: "no segment is copied to tiered storage",
+        consequence: "segments cannot be uploaded to tiered storage",
         need: Need::Setting("remote.log.storage.system.enable"),
     },
 ];
@@ -125,13 +125,13 @@ pub(super) fn judge(
         {
             command += &format!(" --set {minimum}={}", broker_count.saturating_sub(1).max(1));
         }
-        let what = format!("{factor} is {wanted}, and the cluster has fewer brokers");
+        let what = format!("{factor} is {wanted}, but the cluster has fewer brokers");
         Some(
             Finding::new(severity, "too-few-brokers", what)
                 .because(format!(
                     "The topic {name} cannot be created, so {consequence}."
                 ))
-                .step("start the other brokers, or restart each node with a lower number:")
+                .step("start the other brokers, or restart each node with a lower replication factor:")
                 .run(command),
         )
     });

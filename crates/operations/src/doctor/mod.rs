@@ -248,10 +248,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             ("the nodes", Box::pin(disks::examine(&patient))),
             ("the replicas", Box::pin(copies::examine(&patient))),
             ("the trash", Box::pin(trash::examine(&patient))),
-            (
-                "the rules for topics",
-                Box::pin(topic_rules::examine(&patient)),
-            ),
+            ("the topic rules", Box::pin(topic_rules::examine(&patient))),
             ("the groups", Box::pin(groups::examine(&patient))),
             (
                 "the transactions",
@@ -331,9 +328,9 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), 
     let moves = moves.unwrap_or_default();
     // A throttle counts as forgotten only if it is known that nothing moves.
     if !knows_moves {
-        report
-            .unchecked
-            .push("forgotten throttles: the controller does not list the moves".to_owned());
+        report.unchecked.push(
+            "leftover throttles: the controller did not list the ongoing reassignments".to_owned(),
+        );
     }
 
     let expectations = Expectations {
@@ -399,7 +396,7 @@ async fn examine_backups(patient: &Patient<'_>) -> Result<Report, Error> {
             Some(
                 finding
                     .because(loss + &cause)
-                    .step("this names each cause, and what to do about it:")
+                    .step("to see each cause and its fix:")
                     .run("klamm backup status"),
             )
         });
@@ -464,19 +461,20 @@ impl Report {
             }
             _ => {
                 let reason = error.map_or_else(
-                    || "no answer came in time".to_owned(),
+                    || "the request timed out".to_owned(),
                     |error| error.to_string(),
                 );
                 let finding = Finding::new(
                     Severity::Warning,
                     "not-examined",
-                    format!("The examination of {subject} failed"),
+                    format!("Could not check {subject}"),
                 );
-                let finding =
-                    finding.because(format!("A fault there would not be seen: {reason}."));
+                let finding = finding.because(format!(
+                    "Problems in this area would go undetected: {reason}."
+                ));
                 self.findings.push(
                     finding
-                        .step("fix the other findings, then look again")
+                        .step("fix the other findings, then run the doctor again")
                         .run("klamm doctor"),
                 );
             }

@@ -34,15 +34,16 @@ fn in_state(
 pub(super) fn judge_restores(topics: &BTreeMap<String, Settings>) -> Option<Finding> {
     let topics = in_state(topics, MirrorState::is_being_restored);
     let what = format!(
-        "{} not been restored to the end: {}",
+        "{} not been fully restored: {}",
         have(topics.len(), "topic"),
         names(&topics)
     );
     (!topics.is_empty()).then(|| {
         Finding::new(Warning, "restore-unfinished", what)
-            .because("Such a topic lacks records, and refuses writes until it is whole.")
+            .because("Such a topic is missing records, and rejects writes until the restore completes.")
             .step(
-                "unless the restore still runs, repeat its klamm restore command, which goes on where it was",
+                "unless the restore is still running, repeat the klamm restore command, which resumes where it \
+                 stopped",
             )
     })
 }
@@ -59,16 +60,17 @@ pub(super) fn judge_switches(topics: &BTreeMap<String, Settings>) -> Vec<Finding
             names(&promoting)
         );
         Finding::new(Warning, "switch-unfinished", what)
-            .because("A switch to this cluster has begun, and neither cluster takes their writes.")
-            .step("unless it still runs, repeat its klamm migrate finish or klamm mirror promote")
+            .because("A switchover to this cluster has started, and neither cluster accepts writes to these topics.")
+            .step("unless it is still running, repeat the klamm migrate finish or klamm mirror promote command")
     });
 
     let fenced = in_state(topics, |state| state.role == MirrorRole::Fenced);
     let left = (!fenced.is_empty()).then(|| {
-        let what = format!("{} been fenced for a switch: {}", have(fenced.len(), "topic"), names(&fenced));
+        let what = format!("{} been fenced for a switchover: {}", have(fenced.len(), "topic"), names(&fenced));
         Finding::new(Notice, "topic-fenced", what)
-            .because("They refuse writes here, which is right if the other cluster has taken over.")
-            .step("if the switch gave up, repeat it, or take it back with klamm migrate cancel or klamm mirror promote --cancel")
+            .because("They reject writes in this cluster, which is expected if the other cluster has taken over.")
+            .step("if the switchover failed, repeat it, or undo it with klamm migrate cancel or klamm mirror promote \
+                --cancel")
     });
     unfinished.into_iter().chain(left).collect()
 }
@@ -85,8 +87,8 @@ pub(super) fn judge_maintenance(brokers: &BTreeMap<String, Settings>) -> Vec<Fin
             "broker-maintenance",
             format!("Broker {id} is in maintenance"),
         )
-        .because("The other brokers lead its partitions, and nothing is evened out.")
-        .step("when the work on it is done:")
+        .because("Other brokers lead its partitions, and load balancing is paused.")
+        .step("when the maintenance is finished:")
         .run(format!("klamm broker maintenance {id} --end"))
     };
     resting.into_keys().map(finding).collect()
@@ -125,21 +127,21 @@ pub(super) fn judge_drains(
             return Finding::new(
                 Warning,
                 "broker-draining",
-                format!("Broker {id} is gone, and still counts as draining"),
+                format!("Broker {id} is no longer registered, but is still marked as draining"),
             )
-            .because("A new broker with its id would get no replicas.")
+            .because("A new broker with the same id would get no replicas.")
             .run(cancel);
         }
 
         // A drain that moves nothing may have been interrupted, so it is a warning.
-        let what = format!("Broker {id} is being decommissioned, and holds replicas: {held}");
+        let what = format!("Broker {id} is being decommissioned, and still holds replicas: {held}");
         Finding::new(
             if is_moving { Notice } else { Warning },
             "broker-draining",
             what,
         )
-        .because("It gets no replicas from the balancer until its decommission ends.")
-        .step("if the command no longer runs, repeat it; it says when to stop the broker:")
+        .because("The balancer assigns it no replicas while it is being decommissioned.")
+        .step("if the command is no longer running, repeat it; it reports when you can stop the broker:")
         .run(go_on)
         .step("or, to keep the broker:")
         .run(cancel)
@@ -197,13 +199,13 @@ pub(super) fn judge_moves(
 
             let needed =
                 shown_duration(i64::try_from(seconds.saturating_mul(1000)).unwrap_or(i64::MAX));
-            format!("At its throttle of {rate} bytes a second the copy takes {needed}.")
+            format!("At the throttled rate of {rate} bytes per second, copying will take {needed}.")
         } else {
-            format!("Broker {target} does not serve, so it copies nothing.")
+            format!("Broker {target} is unavailable, so it cannot copy any data.")
         };
 
         let what = format!(
-            "The move of {} to broker {target} does not end",
+            "The reassignment of {} to broker {target} is stalled",
             names(&partitions)
         );
         let chosen: String = partitions
@@ -214,7 +216,7 @@ pub(super) fn judge_moves(
         Some(
             finding
                 .run("klamm partition reassign --status")
-                .step("take the moves back, and begin them again with a higher throttle or another broker:")
+                .step("cancel the reassignments, and restart them with a higher throttle or another broker:")
                 .run(format!("klamm partition reassign --cancel{chosen}")),
         )
     };

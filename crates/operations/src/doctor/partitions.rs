@@ -23,7 +23,7 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
                 "The cluster has no active controller",
             )
             .because(
-                "No leader is elected and no topic is created until a majority of the voters runs.",
+                "Leaders cannot be elected and topics cannot be created until a majority of the voters are running.",
             )
             .step("start the controllers that are down")
             .run("klamm quorum describe"),
@@ -37,22 +37,23 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
         Finding::new(
             Warning,
             "voter-behind",
-            format!("Voter {id} does not keep up with the active controller"),
+            format!("Voter {id} is lagging behind the active controller"),
         )
-        .because("It is down, cut off or slow, so the quorum tolerates one failure fewer.")
+        .because("It is down, partitioned or slow, so the quorum tolerates one failure fewer.")
         .step(format!(
             "read the log of node {id}, and start it if it has stopped"
         ))
         .run("klamm quorum describe")
     }));
     findings.extend(health.fenced.iter().map(|id| {
-        Finding::new(Warning, "broker-fenced", format!("Broker {id} does not serve"))
+        Finding::new(Warning, "broker-fenced", format!("Broker {id} is fenced"))
             .because(
-                "It has stopped, its heartbeats do not reach the controller, or it has stepped down because its disk \
-                 hangs. The events say which. Its replicas fall behind.",
+                "It has stopped, its heartbeats are not reaching the controller, or it has stepped down because its \
+                 disk is unresponsive. The events show the cause. Its replicas are falling behind.",
             )
             .run(format!("klamm cluster events --kind broker --subject {id}"))
-            .step("if it is sick, check its disk, and otherwise its process and its network; if it is gone for good, and other brokers can take its replicas:")
+            .step("if it is degraded, check its disk, and otherwise its process and network; if it is permanently \
+                gone and other brokers can take its replicas:")
             .run(format!("klamm broker decommission {id} --execute"))
     }));
 
@@ -77,12 +78,12 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
         findings.push(
             Finding::new(Critical, "partitions-offline", counted(&health.offline, "no leader"))
                 .because(format!(
-                    "They cannot be read or written, because no in-sync replica serves. {}",
+                    "They cannot be read or written, because no in-sync replica is available. {}",
                     absent(&health.offline)
                 ))
                 .run("klamm partition list-offline")
                 .step(
-                    "start the brokers that it names; only if their disks are lost, at the price of records:",
+                    "start the listed brokers; only if their disks are lost, force an election, which loses records:",
                 )
                 .run(format!(
                     "klamm partition elect-leader --unclean {}{}:{}",
@@ -99,7 +100,7 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             "partitions-below-minimum",
             &health.under_min_isr,
             "fewer in-sync replicas than min.insync.replicas",
-            "They refuse writes with acks=all.",
+            "They reject writes with acks=all.",
         ),
         (
             Warning,
@@ -136,7 +137,8 @@ fn replaced_voter(picture: &Picture, id: i32) -> Finding {
         || "HOST:PORT".to_owned(),
         |(host, port)| address(host, *port),
     );
-    Finding::new(Warning, "voter-replaced", format!("Voter {id} runs with a new metadata disk, which has no vote"))
+    Finding::new(Warning, "voter-replaced", format!("Voter {id} is running with a new metadata disk, and has lost \
+        its vote"))
         .because("A voter is identified by its node id and its disk, so the quorum tolerates one failure fewer.")
         .run(format!("klamm quorum remove-voter {id}"))
         .run(format!("klamm quorum add-voter {id} --endpoint {}", word(&endpoint)))
@@ -182,11 +184,11 @@ fn absentees(
     let sentences = lacks
         .into_iter()
         .map(|(id, bytes)| match (serving.contains(&id), bytes) {
-            (false, _) => format!("Broker {id} does not serve."),
-            (true, 0) => format!("Broker {id} serves, and is not in sync."),
+            (false, _) => format!("Broker {id} is unavailable."),
+            (true, 0) => format!("Broker {id} is running, but is not in sync."),
             (true, bytes) => {
                 format!(
-                    "Broker {id} serves, and is about {} behind.",
+                    "Broker {id} is running, but is about {} behind.",
                     shown_bytes(bytes.unsigned_abs())
                 )
             }
@@ -205,9 +207,9 @@ fn displaced_leaders(picture: &Picture) -> Option<Finding> {
         Finding::new(
             Notice,
             "leaders-displaced",
-            format!("{} another leader than the preferred one", have(displaced, "partition")),
+            format!("{} a leader other than the preferred leader", have(displaced, "partition")),
         )
-        .because("Leaders stay away for a while after a restart, so the other brokers carry more clients.")
+        .because("Leadership takes a while to return to a restarted broker, so the other brokers carry more load.")
         .run("klamm partition elect-leader --all")
     })
 }

@@ -12,9 +12,16 @@ pub(super) fn judge(conditions: &[&Condition]) -> Vec<Finding> {
         .iter()
         .flat_map(|condition| &condition.relay_troubles);
     let finding = |trouble: &String| {
-        Finding::new(Warning, "relay-fails", format!("The relay fails: {trouble}"))
-            .because("No record is lost, but the bill is higher.")
-            .step("check that the store works, and that all brokers have broker.rack and the same klamm.remote.* settings")
+        Finding::new(
+            Warning,
+            "relay-fails",
+            format!("Relay replication is failing: {trouble}"),
+        )
+        .because("No records are lost, but cross-zone traffic costs more.")
+        .step(
+            "check that the object store works, and that all brokers have broker.rack and the same klamm.remote.* \
+             settings",
+        )
     };
     troubles.take(TROUBLES_SHOWN_MAX).map(finding).collect()
 }

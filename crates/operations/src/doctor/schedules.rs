@@ -48,17 +48,17 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
             let finding = Finding::new(
                 severity,
                 "inbox-unserved",
-                format!("No scheduler serves the inbox {inbox}"),
+                format!("No scheduler is running for the inbox {inbox}"),
             );
             let why = format!(
-                "Nothing is delivered. Pending records: {}; unread offsets: {}.",
+                "No records are being delivered. Pending records: {}; unread offsets: {}.",
                 schedule.pending, schedule.unread
             );
             Some(
                 finding
                     .because(why)
                     .run_all(correction)
-                    .step("keep this running:")
+                    .step("start a scheduler, and keep it running:")
                     .run(format!("klamm schedule run {names}")),
             )
         }
@@ -69,7 +69,8 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
                 "inbox-late",
                 format!("The scheduler of {inbox} is {late} behind"),
             );
-            let why = "It is restoring its state, has more due records than its rate or a quota allows, or waits for a transaction that is open in the inbox.";
+            let why = "It is restoring its state, has more due records than its rate limit or a quota allows, or is \
+                waiting for an open transaction in the inbox.";
             Some(
                 finding
                     .because(why)
@@ -89,7 +90,7 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
             );
             Some(
                 finding
-                    .because(format!("It is this: {reasons}."))
+                    .because(format!("It reports: {reasons}."))
                     .run_all(correction)
                     .run(format!("klamm schedule describe {names}")),
             )

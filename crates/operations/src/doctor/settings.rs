@@ -186,23 +186,23 @@ pub(super) fn judge_topics(
     check(
         "single-replica",
         "only one replica",
-        "They are away at each restart of their broker, and lost with its disk.",
+        "Such a topic is unavailable whenever its broker restarts, and is lost if the disk fails.",
         &|topic| (brokers.len() > 1 && replicas(topic) == 1).then(|| replicate(topic)),
     );
     check(
         "minimum-too-low",
         "min.insync.replicas=1",
-        "A record with acks=all may be on one disk alone, and is lost with it.",
+        "A record acknowledged with acks=all may be on only one disk, and is lost if that disk fails.",
         &|topic| {
             (replicas(topic) >= 3 && minimum(topic) == Some(1))
                 .then(|| set(topic, format!("{MIN_ISR}=2")))
         },
     );
 
-    let why = "Writes with acks=all stop whenever one broker restarts.";
+    let why = "Writes with acks=all fail whenever one broker restarts.";
     check(
         "minimum-too-high",
-        "no replica beyond min.insync.replicas",
+        "no more replicas than min.insync.replicas",
         why,
         &|topic| {
             // More replicas, up to the usual three, are preferred to a lower minimum.
@@ -218,8 +218,8 @@ pub(super) fn judge_topics(
     );
     check(
         "unclean-election",
-        "unclean elections enabled",
-        "A replica that is behind may become leader, which deletes acknowledged records.",
+        "unclean leader election enabled",
+        "An out-of-sync replica may become leader, which loses acknowledged records.",
         &|topic| {
             (replicas(topic) > 1 && value(topic, UNCLEAN).is_some_and(|enabled| enabled == "true"))
                 .then(|| set(topic, format!("{UNCLEAN}=false")))
@@ -253,8 +253,8 @@ pub(super) fn judge_brokers(
     {
         findings.push(
             Finding::new(Notice, "single-broker", "The cluster has one broker")
-                .because("It is away at each restart, and its records are lost with its disk.")
-                .step("add two nodes, or keep a copy:")
+                .because("The cluster is unavailable during each restart, and its records are lost if the disk fails.")
+                .step("add two nodes, or take backups:")
                 .run("klamm backup --to PLACE"),
         );
     } else if brokers >= 3 && (voters == 1 || voters == 2) {
@@ -264,11 +264,11 @@ pub(super) fn judge_brokers(
                 Warning,
                 "voter-count",
                 format!(
-                    "The metadata quorum has only {voters} of the 3 voters that tolerate a failure"
+                    "The metadata quorum has only {voters} of the 3 voters needed to tolerate a failure"
                 ),
             )
-            .because("While a voter is down, no leader is elected.")
-            .step("start another controller, and give it a vote:")
+            .because("While a voter is down, no leaders can be elected.")
+            .step("start another controller, and add it as a voter:")
             .run("klamm quorum add-voter --config server.properties"),
         );
     }
@@ -276,9 +276,11 @@ pub(super) fn judge_brokers(
     let open = having(&is_open);
     if !open.is_empty() {
         findings.push(
-            Finding::new(Warning, "open-listener", format!("Broker {} lets anybody on the network do anything", names(&open)))
-                .because("It has a PLAINTEXT listener beyond loopback, and no authorizer.")
-                .step("unless a firewall guards it, add a listener with a login and an authorizer, and create the users:")
+            Finding::new(Warning, "open-listener", format!("Broker {} gives full access to anyone on the \
+                network", names(&open)))
+                .because("It has a PLAINTEXT listener on a non-loopback address, and no authorizer.")
+                .step("unless a firewall protects it, add an authenticated listener and an authorizer, and create \
+                    the users:")
                 .run("klamm user create NAME"),
         );
     }
@@ -298,10 +300,10 @@ pub(super) fn judge_brokers(
             Finding::new(
                 Warning,
                 "data-in-tmp",
-                format!("Broker {} keeps records under /tmp", names(&temporary)),
+                format!("Broker {} stores records under /tmp", names(&temporary)),
             )
-            .because("Many systems empty /tmp at a start, or delete old files there.")
-            .step("stop the node, move the folder, and start it with the new path:")
+            .because("Many systems empty /tmp at boot, or delete old files from it.")
+            .step("stop the node, move the directory, and start the node with the new path:")
             .run("klamm start --config server.properties --set log.dirs=FOLDER"),
         );
     }
@@ -364,12 +366,12 @@ pub(super) fn judge_throttles(
             Warning,
             "throttle-left",
             format!(
-                "{} a throttle, and no partition moves: {}",
+                "{} a replication throttle, but no reassignment is in progress: {}",
                 have(throttled.len(), "topic"),
                 names(&throttled)
             ),
         )
-        .because("A replica that falls out of sync is held to the throttle's rate, and may never catch up.")
+        .because("A replica that falls out of sync is limited to the throttled rate, and may never catch up.")
         .run_all(
             throttled
                 .iter()

@@ -156,23 +156,23 @@ pub(super) fn judge_letters(id: &str, states: &States) -> Option<Finding> {
     let (severity, consequence) = if failing.iter().any(|state| is_held_up(state)) {
         (
             Critical,
-            "They take all locks, so no new record is delivered",
+            "These records hold all available record locks, so no new records are delivered",
         )
     } else {
         (
             Warning,
-            "Their records are kept, unless retention deletes them first",
+            "The original records are kept, unless retention deletes them first",
         )
     };
     let what = format!(
-        "Share group {id} cannot write the dead letters of {}, {} in all",
+        "Share group {id} cannot write dead-letter records for {} ({} in total)",
         names(&partitions),
         counts.unwritten
     );
     Some(
         Finding::new(severity, "dead-letters-unwritten", what)
-            .because(format!("The leader says: {problem}. {consequence}."))
-            .step("fix that in the topic that this names; the leader tries again by itself:")
+            .because(format!("The leader reports: {problem}. {consequence}."))
+            .step("fix the dead-letter topic, which this command shows; the leader retries automatically:")
             .run(format!("klamm config describe {}", group_option(id))),
     )
 }
@@ -188,11 +188,12 @@ pub(super) fn judge_pause(id: &str, states: &States) -> Option<Finding> {
     }
 
     let what = format!(
-        "Share group {id} gets no new records of {}",
+        "Share group {id} receives no new records from {}",
         names(&partitions)
     );
     let why = format!(
-        "{} records have failed and wait for their next delivery, which takes all locks. {} others are ready.",
+        "{} failed records are waiting for redelivery, and hold all available record locks. {} other records are \
+         ready.",
         counts.waiting, counts.ready
     );
     Some(
@@ -203,7 +204,9 @@ pub(super) fn judge_pause(id: &str, states: &States) -> Option<Finding> {
                 end_of_options(id),
                 word(id)
             ))
-            .step("read in the members' logs why the records fail; more members do not help"),
+            .step(
+                "check the members' logs to see why the records fail; adding members will not help",
+            ),
     )
 }
 
@@ -242,7 +245,7 @@ pub(super) fn judge_letter_topic(id: &str, settings: &LetterSettings<'_>) -> Opt
         ),
         Some(topic) if is_on(topic, TAKES_LETTERS) => return None,
         Some(_) => (
-            format!("has the dead-letter topic {name}, which takes no letters"),
+            format!("has the dead-letter topic {name}, which does not accept dead-letter records"),
             vec![format!(
                 "klamm config set {} {TAKES_LETTERS}=true",
                 topic_option(name)
@@ -251,9 +254,9 @@ pub(super) fn judge_letter_topic(id: &str, settings: &LetterSettings<'_>) -> Opt
     };
 
     let why = if is_lossless {
-        "Records that it gives up stay unfinished."
+        "Records that cannot be processed remain unfinished."
     } else {
-        "Records that it gives up are dropped."
+        "Records that cannot be processed are dropped."
     };
     let finding = Finding::new(
         Warning,
@@ -270,7 +273,7 @@ fn judge_isolation(id: &str, group: &Settings, target: &str) -> Option<Finding> 
     let what = format!("Share group {id} reads aborted records of {target}");
     Some(
         Finding::new(Warning, "share-group-uncommitted", what)
-            .because("A scheduler delivers to that topic in transactions, so a record may come several times.")
+            .because("A scheduler writes to that topic in transactions, so a record may be delivered more than once.")
             .run(format!("klamm config set {} {ISOLATION}=read_committed", group_option(id))),
     )
 }
@@ -346,7 +349,12 @@ mod tests {
                 Some("has no dead-letter topic"),
             ),
             (&named, "", None, Some("does not exist")),
-            (&named, "", Some(""), Some("takes no letters")),
+            (
+                &named,
+                "",
+                Some(""),
+                Some("does not accept dead-letter records"),
+            ),
             (
                 &named,
                 &format!("{PREFIX}=dead."),

@@ -19,9 +19,10 @@ const FACTOR_MIN: i64 = 3;
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
     if !patient.picture.findings().problems().is_empty() {
-        report
-            .unchecked
-            .push("the balance: it says little while brokers or replicas are missing".to_owned());
+        report.unchecked.push(
+            "the load balance: it cannot be assessed while brokers or replicas are missing"
+                .to_owned(),
+        );
         return Ok(report);
     }
 
@@ -37,7 +38,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         .collect();
 
     let moves = format!(
-        "The plan that fixes it copies {}.",
+        "Rebalancing would copy {}.",
         shown_bytes(plan.copied_bytes())
     );
     let with_fix = |finding: Finding| {
@@ -50,10 +51,13 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         let finding = Finding::new(
             Warning,
             "brokers-uneven",
-            format!("A broker is off the mean: {}", uneven.join(", ")),
+            format!(
+                "A broker's load deviates from the average: {}",
+                uneven.join(", ")
+            ),
         );
         report.findings.push(with_fix(finding.because(format!(
-            "The busiest broker sets the cluster's limit. {moves}"
+            "The busiest broker limits the cluster's capacity. {moves}"
         ))));
     }
 
@@ -65,10 +69,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         .count();
     if crowded > 0 {
         let what = format!(
-            "{} replicas that share a rack without need",
+            "{} replicas that unnecessarily share a rack",
             super::have(crowded, "partition")
         );
-        let why = format!("The loss of that rack takes several replicas at once. {moves}");
+        let why = format!("If that rack fails, several replicas are lost at once. {moves}");
         report.findings.push(with_fix(
             Finding::new(Warning, "brokers-uneven", what).because(why),
         ));
@@ -100,7 +104,7 @@ pub(super) fn of_partitions(directories: &BTreeMap<i32, Vec<LogDir>>) -> Vec<Fin
             Finding::new(Notice, "partitions-uneven", format!("{topic}-{index} has {largest}, and the other partitions {others} on average"))
                 .because("A few keys have most of the records, or the other partitions are new. One consumer does most of the work.")
                 .run(format!("klamm topic offsets {}{topic}", end_of_options(topic)))
-                .step("give the producers a key with more values")
+                .step("have the producers use a key with more distinct values")
         })
     });
     findings.collect()

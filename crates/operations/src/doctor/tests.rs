@@ -127,7 +127,7 @@ fn a_partition_is_named_with_its_worst_fault_and_its_absent_brokers() {
     let found = partitions::judge(&picture, &directories.into());
     assert_eq!(
         found[2].why,
-        "They refuse writes with acks=all. Broker 2 serves, and is about 4.00 kB behind. Broker 3 does not serve."
+        "They reject writes with acks=all. Broker 2 is running, but is about 4.00 kB behind. Broker 3 is unavailable."
     );
     assert_eq!(found[3].what, "1 partition has replicas out of sync: c-0");
     let expected = [
@@ -142,11 +142,11 @@ fn a_partition_is_named_with_its_worst_fault_and_its_absent_brokers() {
 
 #[test]
 fn failing_name_servers_are_one_finding_for_a_node() {
-    let troubles = ["a", "b"].map(|host| format!("the look-up of {host} took 5000 ms"));
+    let troubles = ["a", "b"].map(|host| format!("the DNS lookup of {host} took 5000 ms"));
     assert_eq!(disks::judge_look_ups(2, &[]), None);
     assert_eq!(
         disks::judge_look_ups(2, &troubles).unwrap().what,
-        "The name servers of node 2 are slow or fail: the look-up of a took 5000 ms"
+        "DNS lookups on node 2 are slow or failing: the DNS lookup of a took 5000 ms"
     );
 }
 
@@ -258,7 +258,7 @@ fn a_group_is_behind_by_time_and_not_by_records() {
         groups::judge_lag(&group("g", "Stable", &[(0, 0), (1, 90_000), (2, 5)]), 1000).unwrap();
     assert_eq!(
         stuck.what,
-        "Group g is 1m30s and 3 records behind, most on t-1"
+        "Group g is 1m30s and 3 records behind, with the largest lag on t-1"
     );
     assert!(stuck.why.contains("a member is stuck"));
     let gone = group("-it's; x", "Empty", &[(9, 2000)]);
@@ -604,7 +604,7 @@ fn a_drain_is_reported_until_it_has_ended() {
     let found = judge("3:1000,9");
     assert_eq!(
         found[0].what,
-        "Broker 3 is being decommissioned, and holds replicas: 1"
+        "Broker 3 is being decommissioned, and still holds replicas: 1"
     );
     assert_eq!(found[1].mend, ["klamm broker decommission 9 --cancel"]);
     assert_eq!(checks(found), ["broker-draining"; 2]);

@@ -9,9 +9,9 @@ pub(super) fn judge(broker: i32, condition: &Condition) -> Option<Finding> {
     let finding = Finding::new(
         Warning,
         "tier-fails",
-        format!("Tiered storage fails on broker {broker} for {trouble}"),
+        format!("Tiered storage is failing on broker {broker} for {trouble}"),
     )
-    .because("Segments stay on the local disk, which may fill up, and consumers may stop at remote records.")
-    .step("check that the store works, and that all brokers have the same klamm.remote.* settings");
+    .because("Segments stay on the local disk, which may fill up, and consumers may be unable to read remote records.")
+    .step("check that the object store works, and that all brokers have the same klamm.remote.* settings");
     Some(finding)
 }

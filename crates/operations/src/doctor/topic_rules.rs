@@ -13,14 +13,15 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     if !survey.unread.is_empty() {
         let topics = names(&survey.unread);
         report.unchecked.push(format!(
-            "the rules for the topics {topics}: their settings are not shown"
+            "the topic rules for {topics}: their settings could not be read"
         ));
     }
 
     report.findings.extend(survey.faults.iter().map(|fault| {
-        Finding::new(Severity::Warning, "topic-rule-faulty", format!("A rule for topics is faulty: {fault}"))
-            .because("That part of it has no effect. Apache Kafka and earlier releases store rules unchecked.")
-            .step("correct it with klamm config set --cluster; this shows what is stored:")
+        Finding::new(Severity::Warning, "topic-rule-faulty", format!("A topic rule is invalid: {fault}"))
+            .because("The invalid part has no effect. Apache Kafka and earlier Klamm releases store rules without \
+                validating them.")
+            .step("correct it with klamm config set --cluster; to see the stored rules:")
             .run("klamm config describe --cluster")
     }));
     report.findings.extend(judge_topics(&survey));
@@ -37,10 +38,11 @@ fn judge_topics(survey: &Survey) -> Vec<Finding> {
 
     let findings = by_clause.into_iter().map(|((rule, demand), mut topics)| {
         topics.dedup();
-        let what = format!("{} broken rule '{rule}', by which {demand}: {}", have(topics.len(), "topic"), names(&topics));
+        let what = format!("{} violated rule '{rule}' ({demand}): {}", have(topics.len(), "topic"), names(&topics));
         Finding::new(Severity::Notice, "topic-breaks-rule", what)
-            .because("The rule or a default changed after the topic was created. The topic keeps working, and may change towards the rule.")
-            .step("change each topic, or name it in the rule's clause except; this lists them all:")
+            .because("The rule or a default changed after the topic was created. The topic keeps working, and \
+                changes that bring it closer to the rule are allowed.")
+            .step("change each topic, or add it to the rule's except clause; to list them all:")
             .run("klamm topic rules")
     });
     findings.collect()

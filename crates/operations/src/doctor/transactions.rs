@@ -7,7 +7,8 @@ use super::{Finding, Patient, Report, end_of_options, names, word};
 use crate::Error;
 use crate::time::shown_duration;
 
-const CONSEQUENCE: &str = "Consumers with read_committed get nothing behind its first record, and compaction stops there.";
+const CONSEQUENCE: &str =
+    "Consumers with read_committed cannot read past its first record, and compaction stops there.";
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let admin = patient.admin;
@@ -70,10 +71,10 @@ fn hangs(
     Finding::new(
         Critical,
         "transaction-hanging",
-        format!("A transaction of producer {producer_id} hangs on {partition}"),
+        format!("Producer {producer_id} has a hanging transaction on {partition}"),
     )
     .because(format!(
-        "No coordinator knows it, so it never ends. {CONSEQUENCE}"
+        "No coordinator is tracking it, so it will never complete. {CONSEQUENCE}"
     ))
     .run(format!(
         "klamm transaction abort --producer-id {producer_id} {}{} {}",
@@ -93,7 +94,7 @@ fn takes_long(transaction: &TransactionDescription, open_ms: i64) -> Finding {
     );
     Finding::new(Warning, "transaction-long", what)
         .because(format!(
-            "Its coordinator waits for up to {timeout}. {CONSEQUENCE}"
+            "Its coordinator aborts it after {timeout}. {CONSEQUENCE}"
         ))
         .step("if its producer is stuck or gone:")
         .run(format!(

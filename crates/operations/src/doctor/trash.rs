@@ -32,9 +32,9 @@ fn judge(broker: i32, trash: &Trash) -> Option<Finding> {
         names(&partitions)
     );
     let mut why =
-        "Such a folder may be the last copy of some records, so it does not expire.".to_owned();
+        "Such a folder may hold the last copy of some records, so it does not expire.".to_owned();
     if !first.reason.is_empty() {
-        why = format!("{why} The first has this reason: {}.", first.reason);
+        why = format!("{why} Reason for the first one: {}.", first.reason);
     }
 
     let finding = Finding::new(Severity::Warning, "trash-stays", what)

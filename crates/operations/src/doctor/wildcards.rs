@@ -23,7 +23,7 @@ const ANY: &str = "*";
 /// A right on all resources below a prefix, and what an account does with it.
 const GAINS: [(AclOperation, &str, &str); 12] = [
     (Describe, "/connectors/", "list connectors"),
-    (DescribeConfigs, "/connectors/", "read connectors' settings"),
+    (DescribeConfigs, "/connectors/", "read connector settings"),
     (AlterConfigs, "/connectors/", "edit connectors"),
     (Alter, "/connectors/", "stop connectors"),
     (Delete, "/connectors/", "delete connectors"),
@@ -33,7 +33,7 @@ const GAINS: [(AclOperation, &str, &str); 12] = [
     (Delete, "/subjects/", "delete subjects"),
     (Alter, "/secrets/", "use every secret"),
     (Alter, "/connector-plugins/", "use every plug-in"),
-    (Alter, "/masks/", "see through masks"),
+    (Alter, "/masks/", "see masked data"),
 ];
 
 /// `brokers` has the settings of each broker.
@@ -53,7 +53,7 @@ pub(super) async fn examine(
         {
             return;
         }
-        Err(error) => return report.missed("the grants on all topics", Some(error.into())),
+        Err(error) => return report.missed("the wildcard topic ACLs", Some(error.into())),
     };
 
     report.findings.extend(judge_services(&acls, brokers));
@@ -98,7 +98,7 @@ fn judge_services(acls: &[Acl], brokers: &BTreeMap<String, Settings>) -> Option<
         Notice
     };
     let what = format!(
-        "{} rights on connectors, subjects, secrets or masks through the topic *: {}",
+        "{} permissions on connectors, subjects, secrets or masks through the wildcard topic *: {}",
         have(accounts.len(), "account"),
         listed(accounts.keys().copied())
     );
@@ -106,13 +106,13 @@ fn judge_services(acls: &[Acl], brokers: &BTreeMap<String, Settings>) -> Option<
         .iter()
         .map(|(account, gains)| format!("{account} may {}.", gains.join(", ")));
     let why = format!(
-        "Klamm's Connect, registry and console take their rights from ACLs on topics. {}",
+        "Klamm's Connect, schema registry and console derive their permissions from topic ACLs. {}",
         Vec::from_iter(gains).join(" ")
     );
     let finding = Finding::new(severity, "wildcard-grants", what)
         .because(why)
         .step(
-            "first grant by name what they need, such as the subjects of producers and consumers",
+            "first grant them what they need by name, such as the subjects that producers and consumers use",
         );
 
     // Only a broker that knows the setting shows it. With any other, a denial has to do its work.
@@ -127,7 +127,8 @@ fn judge_services(acls: &[Acl], brokers: &BTreeMap<String, Settings>) -> Option<
         return Some(finding.step(step));
     }
     let finding = finding.step(
-        "these brokers have no setting for it; for each account that needs no service at all, run:",
+        "these brokers have no setting to restrict the wildcard; for each account that needs none of these services, \
+         run:",
     );
     Some(finding.step("klamm acl add --deny ACCOUNT --operation all --prefixed --topic /"))
 }
@@ -139,14 +140,14 @@ fn judge_config_topic(acls: &[Acl], topic: &str) -> Option<Finding> {
     }
 
     let what = format!(
-        "{} READ or WRITE on {topic} through the topic *: {}",
+        "{} READ or WRITE on {topic} through the wildcard topic *: {}",
         have(accounts.len(), "account"),
         listed(accounts.into_iter())
     );
     let option = topic_option(topic);
     let finding = Finding::new(Notice, "config-topic-open", what)
-        .because("Connect keeps the settings of all connectors there, with their passwords.")
-        .step("grant the topic by name to the users of workers, backups and mirrors; for each other account, run:")
+        .because("Connect stores the settings of all connectors in that topic, including their passwords.")
+        .step("grant workers, backups and mirrors access to the topic by name; for every other account, run:")
         .step(format!("klamm acl add --deny ACCOUNT --operation read,write {option}"));
     Some(finding)
 }

@@ -62,8 +62,8 @@ impl Inventory {
             );
             findings.push(
                 Finding::new(Critical, "topics-denied", what)
-                    .because("A move would leave them behind.")
-                    .step("log in as a super user, with --from-config"),
+                    .because("The migration would skip them.")
+                    .step("authenticate as a super user, with --from-config"),
             );
         }
 
@@ -83,17 +83,26 @@ impl Inventory {
         if !ruled.is_empty() {
             findings.push(
                 Finding::new(Critical, "schema-rules", format!("{} rules: {}", have(ruled.len(), "subject"), names(&ruled)))
-                    .because("Klamm's registry drops the rules of a schema that it is sent, so clients would stop encrypting or checking by them.")
-                    .step(format!("name no registries; the topic {SCHEMAS_TOPIC} is then copied, with the rules")),
+                    .because("Klamm's registry drops the rules of a schema when it is registered, so clients would \
+                        stop applying those encryption and validation rules.")
+                    .step(format!("omit the registry options; the topic {SCHEMAS_TOPIC} is then copied, including \
+                        the rules")),
             );
         }
 
         if self.way() == Way::MirrorMaker {
             findings.push(
-                Finding::new(Critical, "too-old", "The cluster cannot be the source of an exact mirror")
-                    .because("That needs topic ids: Kafka 3.1 or newer, with an inter.broker.protocol.version of 2.8 or newer.")
-                    .step("upgrade it, or copy with other offsets:")
-                    .run("klamm mirror --config mm2.properties"),
+                Finding::new(
+                    Critical,
+                    "too-old",
+                    "The cluster cannot be the source of an exact mirror",
+                )
+                .because(
+                    "An exact mirror requires topic ids: Kafka 3.1 or newer, with an inter.broker.protocol.version \
+                     of 2.8 or newer.",
+                )
+                .step("upgrade it, or mirror it without preserving offsets:")
+                .run("klamm mirror --config mm2.properties"),
             );
         }
 
@@ -157,10 +166,10 @@ impl Inventory {
             Finding::new(
                 Warning,
                 "java-class",
-                format!("{name} names the plug-in {class}"),
+                format!("{name} specifies the plug-in {class}"),
             )
-            .because("Klamm loads no Java classes, so nothing does its work there.")
-            .step("do without it, or take Klamm's own setting for its purpose:")
+            .because("Klamm does not load Java classes, so this plug-in will not run in the new cluster.")
+            .step("do without it, or use Klamm's equivalent setting:")
             .run(advice)
         };
         let mut findings: Vec<_> = foreign.map(finding).collect();
@@ -172,7 +181,7 @@ impl Inventory {
         }) {
             findings.push(
                 Finding::new(Notice, "kerberos", "The brokers offer Kerberos")
-                    .because("Klamm has it only when it is built with the cargo feature gssapi.")
+                    .because("Klamm supports Kerberos only if it is built with the cargo feature gssapi.")
                     .step("use such a build, with the same keytabs"),
             );
         }
@@ -222,15 +231,18 @@ impl Inventory {
             );
             findings.push(
                 Finding::new(Warning, "passwords", what)
-                    .because("Kafka shows no SCRAM credentials. Set the same passwords in the new cluster, or leave the option out for new ones.")
+                    .because("Kafka does not reveal SCRAM credentials. Set the same passwords in the new cluster, or \
+                        omit --password-file to generate new ones.")
                     .run_all(scram.iter().map(|user| format!("klamm user create --bootstrap-server TARGET --password-file FILE -- {}", word(user)))),
             );
         }
 
         if !others.is_empty() {
             findings.push(
-                Finding::new(Notice, "other-logins", format!("{} rights or quotas, and no SCRAM password: {}", have(others.len(), "user"), others.join(", ")))
-                    .because("Their logins stand in the brokers' files: JAAS, trust stores, or the settings of OAuth.")
+                Finding::new(Notice, "other-logins", format!("{} ACLs or quotas, but no SCRAM password: \
+                    {}", have(others.len(), "user"), others.join(", ")))
+                    .because("Their credentials are configured in the brokers' files: JAAS, trust stores, or OAuth \
+                        settings.")
                     .step("give the new nodes those settings, and the same super.users and allow.everyone.if.no.acl.found"),
             );
         }
@@ -245,7 +257,7 @@ impl Inventory {
                         have(self.tokens, "delegation token")
                     ),
                 )
-                .because("A token is valid only in the cluster that made it.")
+                .because("A token is valid only in the cluster that issued it.")
                 .run("klamm token create --bootstrap-server TARGET"),
             );
         }
@@ -282,17 +294,20 @@ impl Inventory {
             (
                 rules,
                 "to be set after the move",
-                "A rule could refuse the copy of an older topic. klamm export --only topic-rules writes the rules for klamm apply.",
+                "A rule could reject the copy of an older topic. klamm export --only topic-rules exports the rules \
+                 for klamm apply.",
             ),
             (
                 of_topics,
                 "no effect on Klamm's topics",
-                "Klamm lacks it, as Kafka 4 may, or does not take the value. The copy does without it.",
+                "Klamm does not support this setting (Kafka 4 may not either) or its value. The topic is copied \
+                 without it.",
             ),
             (
                 dynamic,
-                "to be made again by hand",
-                "It belongs to one node, or to the nodes' listeners and threads, so no move copies it.",
+                "to be set again manually",
+                "It is specific to one node, or to the nodes' listeners and threads, so the migration does not copy \
+                 it.",
             ),
         ];
 
@@ -338,8 +353,8 @@ impl Inventory {
         let repeats: Vec<_> = repeats
             .map(|(group, count)| format!("{group} ({count})"))
             .collect();
-        let why = "This cluster tells only the first unfinished record of each partition, so the move carries that \
-                   offset.";
+        let why = "This cluster reports only the first unfinished record of each partition, so the migration copies \
+            only that offset.";
         add(
             Warning,
             "share-groups",
@@ -350,15 +365,16 @@ impl Inventory {
             "stop the producers, and let each group finish all its records before the switch",
         );
 
-        let why = "Klamm's worker runs no connectors in Java. Kafka's worker runs against Klamm's brokers.";
+        let why = "Klamm's Connect worker cannot run Java connectors, but Kafka's worker can run against Klamm's \
+            brokers.";
         add(
             Notice,
             "connect",
             groups("connect"),
             "group",
-            "workers of Kafka Connect",
+            "Kafka Connect workers",
             why,
-            "move the workers like any client",
+            "migrate the workers like any other client",
         );
 
         // `__remote_log_metadata` is the cluster's own, even if the metadata does not mark it as internal.
@@ -367,7 +383,7 @@ impl Inventory {
                 && topic.name.starts_with("__")
                 && &*topic.name != "__remote_log_metadata"
         });
-        let why = "A mirror takes such a name for the cluster's own topic, and leaves it out.";
+        let why = "A mirror treats such a topic as internal, and skips it.";
         let hidden = hidden.map(|topic| &*topic.name).collect();
         add(
             Warning,
@@ -376,7 +392,7 @@ impl Inventory {
             "topic",
             "a name that begins with __",
             why,
-            "let its owner create it again",
+            "let the application that owns it recreate it",
         );
 
         let tiered = self
@@ -390,8 +406,9 @@ impl Inventory {
                     .get("remote.storage.enable")
                     .is_some_and(|enabled| enabled == "true")
             });
-        let why = "Klamm cannot read the objects of Kafka's plug-ins. A mirror copies all records to the new brokers' disks.";
-        let step = "plan room for the remote records too, which the sizes here leave out";
+        let why = "Klamm cannot read objects written by Kafka's tiered storage plug-ins. A mirror copies all records \
+            to the new brokers' disks.";
+        let step = "also plan disk space for the remote records, which the sizes shown here do not include";
         add(
             Warning,
             "tiered",
@@ -414,7 +431,7 @@ impl Inventory {
                 )
                 .because("A registry can write to the copy only after the switch.")
                 .step(
-                    "start it then, or name both registries with --from-registry and --to-registry",
+                    "start it then, or specify both registries with --from-registry and --to-registry",
                 )
                 .run("klamm registry"),
             );
@@ -423,17 +440,19 @@ impl Inventory {
         if self.transactional_ids > 0 {
             findings.push(
                 Finding::new(Notice, "transactions", format!("{} to register again", have(self.transactional_ids, "transactional id")))
-                    .because("A producer does that when it starts. A job that resumes a prepared transaction from a checkpoint cannot.")
-                    .step("stop such jobs with their transactions committed"),
+                    .because("Producers register automatically at startup, but a job that resumes a prepared \
+                        transaction from a checkpoint cannot.")
+                    .step("let such jobs commit their transactions, and stop them"),
             );
         }
 
         // Version 18 of Fetch came after Kafka 3.9, whose newest is 17.
         if !self.is_klamm && self.fetch_version < 18 {
             findings.push(
-                Finding::new(Notice, "old-clients", "Clients older than Kafka 2.1 would be refused")
-                    .because("Kafka 4 removed their requests, and Klamm has none of them. The protocol does not show whether there are any.")
-                    .step("on Kafka 3.7 or newer, look at the brokers' metric DeprecatedRequestsPerSec"),
+                Finding::new(Notice, "old-clients", "Clients older than Kafka 2.1 would be rejected")
+                    .because("Kafka 4 removed the request versions that they use, and Klamm does not support them \
+                        either. Such clients cannot be detected through the protocol.")
+                    .step("on Kafka 3.7 or newer, check the broker metric DeprecatedRequestsPerSec"),
             );
         }
         findings

@@ -81,9 +81,9 @@ impl Inventory {
                 format!("The target is {}", target.software)
             };
             let finding = Finding::new(Critical, "wrong-target", what)
-                .because("The target has to be another cluster, of this release of Klamm.");
+                .because("The target must be a different cluster that runs this release of Klamm.");
             return vec![
-                finding.step("name the old cluster with --from, and the new one with --to"),
+                finding.step("specify the old cluster with --from, and the new one with --to"),
             ];
         }
 
@@ -92,8 +92,8 @@ impl Inventory {
         if self.definitions.acls.is_none() && target.definitions.acls.is_some() {
             findings.push(
                 Finding::new(Warning, "authorizer", "Only the target has an authorizer")
-                    .because("The old cluster has no ACLs to copy, so the new one may refuse its clients.")
-                    .step("give the clients their rights there before the switch, with klamm acl add"),
+                    .because("The old cluster has no ACLs to copy, so the new one may reject its clients.")
+                    .step("grant the clients their permissions in the target before the switch, with klamm acl add"),
             );
         }
 
@@ -115,7 +115,7 @@ impl Inventory {
         if !taken.is_empty() {
             let fixes = taken.iter().map(|name| match &***name {
                 SCHEMAS_TOPIC => {
-                    "# name both registries with --from-registry and --to-registry".to_owned()
+                    "# specify both registries with --from-registry and --to-registry".to_owned()
                 }
                 _ => format!(
                     "klamm topic delete --bootstrap-server TARGET {}{name}",
@@ -123,7 +123,7 @@ impl Inventory {
                 ),
             });
             let what = format!(
-                "{} a name that the target has already: {}",
+                "{} a name that already exists in the target: {}",
                 have(taken.len(), "topic"),
                 names(&taken)
             );
@@ -154,13 +154,13 @@ impl Inventory {
             .sum();
         if let Some(usable) = target.usable_bytes.filter(|usable| *usable < needed) {
             let what = format!(
-                "The copies need {}, and the target has {} free",
+                "The copied topics need {}, but the target has only {} free",
                 shown_bytes(needed),
                 shown_bytes(usable)
             );
             findings.push(
                 Finding::new(Critical, "no-room", what)
-                    .because("Its disks would run full.")
+                    .because("Its disks would fill up.")
                     .step("add disks or brokers to the target"),
             );
         }
@@ -211,11 +211,11 @@ impl Inventory {
                 Critical,
                 "other-move",
                 format!(
-                    "The target has topics that were moved from another cluster: {}",
+                    "The target has topics that were migrated from another cluster: {}",
                     names(&foreign)
                 ),
             )
-            .because("Their roles would be taken for the progress of this move.")
+            .because("Their mirror state would be mistaken for the progress of this migration.")
             .step("check --from; a second cluster needs an exact mirror with an alias of its own:")
             .run("klamm mirror --help")
         })
@@ -255,18 +255,21 @@ impl Inventory {
                 } else {
                     (
                         name,
-                        format!("# set {name}={value} in the files of the target's nodes"),
+                        format!(
+                            "# set {name}={value} in the configuration files of the target's nodes"
+                        ),
                     )
                 }
             })
             .unzip();
 
         let what = format!(
-            "{} another value in the target: {}",
+            "{} a different value in the target: {}",
             have(settings.len(), "setting"),
             names(&settings)
         );
-        let why = "The old brokers have it from their files. Clients and new topics would notice the difference.";
+        let why = "The old brokers set it in their configuration files. The difference would affect clients and new \
+            topics.";
         (!settings.is_empty()).then(|| {
             Finding::new(Warning, "other-defaults", what)
                 .because(why)

@@ -101,7 +101,7 @@ fn only_foreign_classes_are_plug_ins() {
     let report = kafka(&[reporters]).check(None);
     assert_eq!(
         report.findings[0].what,
-        "metric.reporters names the plug-in com.example.Reporter"
+        "metric.reporters specifies the plug-in com.example.Reporter"
     );
 }
 

@@ -200,7 +200,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
             .filter(|(count, wanted)| count != wanted)
         {
             let reason =
-                format!("the topic {name} exists with {count} partitions, and not with {wanted}");
+                format!("the topic {name} already exists with {count} partitions, not {wanted}");
             return Err(Error::Obstacles(vec![reason]));
         }
 
@@ -325,7 +325,7 @@ async fn check_group(admin: &Admin, new: &NewQueue, present: &Settings) -> Resul
         .find(|named| !named.is_empty() && **named != letters)
     {
         let reason = format!(
-            "the dead letters of queue {name} go to {letters}, and its group names {other}"
+            "queue {name} uses the dead-letter topic {letters}, but its group is configured with {other}"
         );
         return Err(Error::Obstacles(vec![reason]));
     }
@@ -335,7 +335,9 @@ async fn check_group(admin: &Admin, new: &NewQueue, present: &Settings) -> Resul
         .iter()
         .any(|group| group.id == name && group.protocol_type != shares::PROTOCOL_TYPE)
     {
-        let reason = format!("the group {name} exists and is no share group; choose another name");
+        let reason = format!(
+            "the group {name} already exists and is not a share group; choose another name"
+        );
         return Err(Error::Obstacles(vec![reason]));
     }
     Ok(())
@@ -373,7 +375,7 @@ pub fn grow<'a>(admin: &'a Admin, queue: &'a Queue, partitions: i32) -> Operatio
                     .await?,
                 |name| format!("topic {name}"),
             )?;
-            done.push(format!("gave {name} {partitions} partitions"));
+            done.push(format!("increased {name} to {partitions} partitions"));
         }
         if has_inbox {
             let mut inbox = NewInbox::of(name);
@@ -464,7 +466,8 @@ async fn until_shown(admin: &Admin, name: &str, partitions: i32) -> Result<(), E
         }
         sleep(LOOK).await;
     }
-    let reason = format!("the brokers do not show all of {name} yet; repeat the command");
+    let reason =
+        format!("not all partitions of {name} are visible on the brokers yet; repeat the command");
     Err(Error::Obstacles(vec![reason]))
 }
 

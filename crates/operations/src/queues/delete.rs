@@ -145,7 +145,7 @@ fn has_workers(queue: &Queue) -> String {
 }
 
 fn has_scheduler(inbox: &Inbox) -> String {
-    format!("a scheduler serves {}; stop it first", inbox.name())
+    format!("a scheduler is running for {}; stop it first", inbox.name())
 }
 
 fn is_stopped_by_user(client_id: &str) -> bool {

@@ -102,8 +102,9 @@ async fn refused_jobs(admin: &Admin, queue: &Queue) -> Result<Option<String>, Er
     }
 
     Ok(Some(format!(
-        "the scheduler has refused delayed jobs; `klamm consume {letters} --from-beginning --until-end --json` shows \
-         them with their reasons, and `klamm topic delete-records {letters} --before end --execute` gives them up"
+        "the scheduler has rejected delayed jobs; `klamm consume {letters} --from-beginning --until-end --json` \
+         shows them with their reasons, and `klamm topic delete-records {letters} --before end --execute` discards \
+         them"
     )))
 }
 
@@ -152,7 +153,7 @@ fn problems_of(states: &States) -> Vec<String> {
     for (partition, state) in states {
         if let Some(problem) = &state.dead_letter_problem {
             problems.push(format!(
-                "dead letters of {partition} are not written: {problem}"
+                "dead-letter records for {partition} cannot be written: {problem}"
             ));
         }
         let deleted = state.log_start_offset - state.start_offset;

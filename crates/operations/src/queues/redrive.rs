@@ -126,7 +126,7 @@ impl Redrive {
             if survey.incomplete > 0 && !self.discards_incomplete {
                 return Err(Error::Obstacles(vec![format!(
                     "{} has dead-letter records without their job, which was too large or already deleted ({}). \
-                     Nothing was sent back. Inspect them with `klamm queue peek {} --dead`, and add \
+                     Nothing was redriven. Inspect them with `klamm queue peek {} --dead`, and add \
                      --discard-incomplete to delete them",
                     letters.name, survey.incomplete, shape.name
                 )]));
@@ -161,8 +161,9 @@ impl Redrive {
 
     fn foreign_letter(self, partition: &TopicPartition, offset: i64, returned: Returned) -> Error {
         let TopicPartition { topic, partition } = partition;
-        let found =
-            format!("offset {offset} of {topic}-{partition} is a letter of another topic or group");
+        let found = format!(
+            "offset {offset} of {topic}-{partition} is a dead-letter record of another topic or group"
+        );
         Error::Obstacles(vec![if self.is_dry_run {
             format!(
                 "{found}, so the command would stop there (jobs before it: {})",
@@ -170,8 +171,8 @@ impl Redrive {
             )
         } else {
             format!(
-                "{found}, so it and the later ones are kept (jobs sent back: {}). Take care of it, remove it with \
-                 `klamm topic delete-records {topic}:{partition} --before {} --execute`, and repeat the command",
+                "{found}, so it and all later records were kept (jobs redriven: {}). Handle it manually, remove it \
+                 with `klamm topic delete-records {topic}:{partition} --before {} --execute`, and repeat the command",
                 returned.jobs,
                 offset + 1
             )
@@ -275,7 +276,7 @@ async fn redrive(
             read_to = step.end;
         } else if read_to == step.start {
             let reason = format!(
-                "{} has no letter in the batches at offset {read_to}",
+                "{} has no dead-letter record in the batches at offset {read_to}",
                 reader.partition
             );
             return Err(Error::Obstacles(vec![reason]));
@@ -306,7 +307,7 @@ async fn delete_before(admin: &Admin, reader: &Reader<'_>, offset: i64) -> Resul
 async fn send(producer: &Producer, topic: &str, jobs: &[Job]) -> Result<(), Error> {
     let not_written = |reason: &dyn std::fmt::Display| {
         Error::Obstacles(vec![format!(
-            "a job was not sent back, and its letter is kept: {reason}"
+            "a job could not be redriven, so its dead-letter record was kept: {reason}"
         )])
     };
 

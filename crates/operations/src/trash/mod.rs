@@ -101,7 +101,7 @@ async fn ask(admin: &Admin, broker: i32, includes_expiring: bool) -> Answer<Tras
         Ok(Err(RequestError::Unsupported { .. })) => Answer::NotAvailable,
         Ok(Err(error)) => Answer::Failed(error.to_string()),
         Err(_) => Answer::Failed(format!(
-            "it was silent for {} s",
+            "the request timed out after {} s",
             LISTING_TIME_MAX.as_secs()
         )),
     }

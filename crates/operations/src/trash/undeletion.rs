@@ -60,8 +60,8 @@ impl Undeletion {
             let existing = admin.list_topics(/* include_internal */ true).await?;
             if existing.iter().any(|other| *other.name == *topic.name) {
                 let obstacle = format!(
-                    "there is a topic {} again; stop its clients, or auto.create.topics.enable creates it once more, and \
-                     delete it. The brokers keep the old one for five minutes",
+                    "a new topic {} exists; stop its clients so that auto.create.topics.enable does not recreate it, \
+                     and delete it. The brokers keep the old topic for five minutes",
                     topic.name
                 );
                 return Err(Error::Obstacles(vec![obstacle]));
@@ -79,8 +79,8 @@ impl Undeletion {
                 .unwrap_or(false)
             {
                 plan.losses.push(format!(
-                    "queue {} no longer knows its finished jobs, so they run again; stop its workers, and give \
-                     them a start with `klamm group reset-offsets` afterwards",
+                    "queue {} has lost track of its finished jobs, so they will run again; stop its workers, and set \
+                     their start offsets with `klamm group reset-offsets` afterwards",
                     topic.name
                 ));
             }
@@ -101,7 +101,7 @@ impl Undeletion {
         };
         let described = holds.values().filter(|hold| epoch_of(hold).is_some());
         let Some(latest) = described.max_by_key(|hold| epoch_of(hold)) else {
-            let obstacle = format!("topic {} has left the trash", topic.name);
+            let obstacle = format!("topic {} is no longer in the trash", topic.name);
             return Err(Error::Obstacles(vec![obstacle]));
         };
 
@@ -153,18 +153,21 @@ impl Undeletion {
                 Choice::Complete(isr) => isr,
                 Choice::Best(id) => {
                     self.losses.push(format!(
-                        "{name} may lack records: no replica that was in sync is whole, and the best copy is on broker {id}"
+                        "{name} may lack records: no formerly in-sync replica is intact, and the most complete one \
+                         is on broker {id}"
                     ));
                     vec![id]
                 }
                 Choice::Empty(id) => {
-                    let loss = format!("{name} would be empty: no broker that answers has a copy");
+                    let loss = format!("{name} would be empty: no reachable broker has a replica");
                     self.losses.push(loss);
                     vec![id]
                 }
                 Choice::Nobody => {
                     let brokers = names(&former.replicas);
-                    obstacles.push(format!("no broker of {name} answers: {brokers}"));
+                    obstacles.push(format!(
+                        "no broker that held {name} is reachable: {brokers}"
+                    ));
                     continue;
                 }
             };
@@ -172,7 +175,7 @@ impl Undeletion {
             // The ISR is never empty, and has only brokers that have answered. Its first member leads.
             if copies[&isr[0]].is_some_and(|copy| copy.has_open_transaction) {
                 self.notes.push(format!(
-                    "{name} was deleted during a transaction, whose marker it may never get"
+                    "{name} was deleted during a transaction, and may never receive its commit or abort marker"
                 ));
             }
             self.request.partitions.push(UndeletedPartition {
@@ -210,10 +213,11 @@ impl Undeletion {
             let state = if *is_fenced {
                 "is fenced"
             } else {
-                "has nothing of the topic"
+                "has no data for the topic"
             };
             self.notes.push(format!(
-                "broker {id} {state}: groups that it coordinated at the deletion get no offsets back"
+                "broker {id} {state}: offsets cannot be restored for the groups that it coordinated when the topic \
+                 was deleted"
             ));
             if is_tiered && !is_fenced {
                 let loss = format!("broker {id} may have removed the topic's remote segments");

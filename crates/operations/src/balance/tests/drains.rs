@@ -28,7 +28,7 @@ fn a_replica_goes_where_there_is_room_or_is_named() {
     assert!(targets.is_empty());
     assert!(
         remainder.obstacles[0]
-            .starts_with("t000000-0: no other broker has room below 85 % of its disk")
+            .starts_with("t000000-0: no other broker has space below 85 % disk usage")
     );
 
     // The advice to raise the setting would lead nowhere.
@@ -80,7 +80,7 @@ fn a_dead_broker_is_drained_except_for_the_replicas_that_only_it_has() {
     let (targets, remainder) = drain(&picture, Options::default(), 0);
     assert_eq!((targets, remainder.partitions), (vec![vec![2, 1]], 2));
     assert!(
-        remainder.obstacles[0].starts_with("t000000-1: no replica in sync"),
+        remainder.obstacles[0].starts_with("t000000-1: no in-sync replica"),
         "{remainder:?}"
     );
 }

@@ -132,7 +132,7 @@ fn a_disk_that_cannot_be_relieved_is_named() {
     volume(&mut picture, 0, 0).total = 93 * MIB;
     let plan = plan(&picture);
     assert_eq!((plan.steps.len(), plan.notes.len()), (0, 1));
-    assert!(plan.notes[0].starts_with("/0 of broker 0 stays more than 85 % full"));
+    assert!(plan.notes[0].starts_with("/0 of broker 0 remains more than 85 % full"));
 }
 
 #[test]

@@ -34,9 +34,9 @@ fn copy(name: &str, node: &Node) -> Result<CopyDefinition> {
     let password = |side: &str| {
         let place = |kind: &str| fields.get(format!("{side}-password-{kind}").as_str());
         match (place("file"), place("variable")) {
-            (Some(_), Some(_)) => {
-                Err(node.error(format!("copy {name} has two places of one password")))
-            }
+            (Some(_), Some(_)) => Err(node.error(format!(
+                "copy {name} has both a file and a variable for the same password"
+            ))),
             (Some(file), None) => text(file).map(|path| Some(Password::File(path))),
             (None, Some(variable)) => text(variable).map(|name| Some(Password::Variable(name))),
             (None, None) => Ok(None),

@@ -101,7 +101,7 @@ impl File {
         if let Some(node) = rules
             && !definitions.topic_rules().is_empty()
         {
-            return Err(node.error("rules for topics also stand under brokers; move those here"));
+            return Err(node.error("topic rules are also defined under brokers; move those here"));
         }
         Ok(Self {
             topic_rules: rules.map(|node| topic_rules::read(node)).transpose()?,
@@ -134,7 +134,7 @@ fn named<T>(node: &Node, read: impl Fn(&str, &Node) -> Result<T>) -> Result<BTre
 fn topic(name: &str, node: &Node) -> Result<TopicDefinition> {
     if name.starts_with("__") {
         return Err(node.error(format!(
-            "topic {name} is internal, and its owner creates it"
+            "topic {name} is internal, and is created automatically"
         )));
     }
 
@@ -171,7 +171,7 @@ fn connector(name: &str, node: &Node) -> Result<Settings> {
     }
     match settings.remove("name") {
         Some(other) if other != name => Err(node.error(format!(
-            "connector {name} has the name {other} among its settings; leave that out"
+            "connector {name} has a different name, {other}, in its settings; remove that setting"
         ))),
         _ => Ok(settings),
     }
@@ -212,12 +212,12 @@ pub(super) fn settings_of_scopes(
         // releases exported may have it. A plan leaves it out.
         if !is_managed(name) && name != IN_FLIGHT {
             return Err(node.error(format!(
-                "{name} belongs to a running move, drain or mirror; leave it out"
+                "{name} is managed by a running reassignment, drain or mirror; remove it from the file"
             )));
         }
         if known.is_some_and(|setting| setting.is_sensitive()) {
             return Err(node.error(format!(
-                "{name} is a secret, which a cluster never shows; set it by a command"
+                "{name} is a secret, which the cluster never returns; set it with a command instead"
             )));
         }
         // A broker accepts any name, so a likely typo is caught here. Other resources refuse unknown names themselves.
@@ -261,7 +261,7 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
             (None, Some(principals)) => (Permission::Deny, principals),
             _ => {
                 return Err(item.error(
-                    "an ACL has either allow or deny, with a principal such as User:alice",
+                    "an ACL needs exactly one of allow and deny, with a principal such as User:alice",
                 ));
             }
         };
@@ -279,7 +279,7 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
             {
                 if *kind == AclResourceType::Cluster && name.text()? != CLUSTER_NAME {
                     return Err(
-                        name.error(format!("the cluster's name in an ACL is {CLUSTER_NAME}"))
+                        name.error(format!("the cluster name in an ACL must be {CLUSTER_NAME}"))
                     );
                 }
                 resources.push((kind, pattern, name.text()?));
@@ -326,7 +326,7 @@ fn principal(node: &Node) -> Result<String> {
             )))
         }
         Ok(principal) => Ok(principal.to_string()),
-        Err(_) => Err(node.error(format!("a principal has a type; write User:{text}"))),
+        Err(_) => Err(node.error(format!("a principal needs a type; write User:{text}"))),
     }
 }
 
@@ -338,7 +338,7 @@ fn operation(node: &Node) -> Result<AclOperation> {
             .map(|operation| word(operation.name()))
             .collect();
         node.error(format!(
-            "{text} is no operation; expected a list of {}",
+            "unknown operation {text}; expected a list of {}",
             all.join(", ")
         ))
     })
@@ -362,7 +362,7 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
                 Some(_) if !value.flag()? => continue,
                 Some(kind) => (kind, None),
                 None if key == "user" && value.text()?.starts_with("User:") => {
-                    return Err(value.error("write the name of a quota's user without User:"));
+                    return Err(value.error("write a quota's user name without the User: prefix"));
                 }
                 None if ENTITIES.contains(&key) => (key, Some(value.text()?.to_owned())),
                 None => {
@@ -373,7 +373,9 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
                 }
             };
             if quota.entity.insert(kind.to_owned(), name).is_some() {
-                return Err(value.error(format!("a quota has either {kind} or default-{kind}")));
+                return Err(value.error(format!(
+                    "a quota cannot have both {kind} and default-{kind}"
+                )));
             }
         }
 
@@ -384,7 +386,7 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
         }
         if let Some(earlier) = quotas.insert(quota.to_entity(), quota) {
             return Err(item.error(format!(
-                "the quotas of {} stand here a second time",
+                "the quotas of {} are defined twice",
                 earlier.to_entity()
             )));
         }
@@ -410,7 +412,7 @@ fn schemas(node: &Node, load: Loader<'_>) -> Result<Schemas> {
     let fields = node.fields(&["settings", "subjects"])?;
     let subjects = fields
         .get("subjects")
-        .ok_or_else(|| node.error("schemas needs subjects; none is {}"))?;
+        .ok_or_else(|| node.error("schemas needs a subjects key; write {} for none"))?;
     Ok(Schemas {
         settings: subject_settings(fields.get("settings").copied())?,
         subjects: named(subjects, subject)?,
@@ -452,7 +454,7 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
                 name.rsplit('.').next(),
             )
         }
-        _ => return Err(node.error("a version has either schema, with the text, or file")),
+        _ => return Err(node.error("a version needs exactly one of schema (the text) and file")),
     };
 
     let named_type = fields.get("type").map(|node| node.text()).transpose()?;
@@ -467,7 +469,7 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
         "PROTOBUF" | "PROTO" => SchemaType::Protobuf,
         other => {
             return Err(node.error(format!(
-                "a schema's type is avro, json or protobuf, not {other}"
+                "the schema type must be avro, json or protobuf, not {other}"
             )));
         }
     };
@@ -490,7 +492,7 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
     };
 
     if version.version.is_none() && (version.id.is_some() || version.is_deleted) {
-        Err(node.error("id and deleted need the number of the version"))
+        Err(node.error("id and deleted require a version number"))
     } else {
         Ok(version)
     }

@@ -13,7 +13,7 @@ pub(super) fn add(node: &Node, definitions: &mut Definitions) -> Result<()> {
         let queue = queue(name, node)?;
         let twice = |kind: &str, part: &str| {
             node.error(format!(
-                "{kind} {part} belongs to queue {name}, and stands in the file a second time"
+                "{kind} {part} belongs to queue {name}, and must not also be defined separately"
             ))
         };
 

@@ -55,7 +55,8 @@ pub(super) fn read(node: &Node, load: Loader<'_>) -> Result<Vec<FirstRecord>> {
                     .map_err(|error| file.error(format!("cannot read {name}: {error}")))?;
                 if is_indented_json(&text) {
                     return Err(file.error(format!(
-                        "{name} has JSON over several lines, and each line would be a record; write one value on each line, as jq -c does"
+                        "{name} contains multi-line JSON, but each line becomes a record; write one value per line, \
+                         as jq -c does"
                     )));
                 }
 
@@ -68,9 +69,9 @@ pub(super) fn read(node: &Node, load: Loader<'_>) -> Result<Vec<FirstRecord>> {
                 }));
             }
             _ => {
-                return Err(
-                    item.error("a record has either value, or file with a value on each line")
-                );
+                return Err(item.error(
+                    "a record needs exactly one of value and file (with one value per line)",
+                ));
             }
         }
     }
@@ -92,7 +93,11 @@ fn content(node: &Node) -> Option<String> {
 fn partition(node: &Node) -> Result<i32> {
     let text = node.text()?;
     let index = text.trim().parse().ok().filter(|index| *index >= 0);
-    index.ok_or_else(|| node.error(format!("expected a partition from 0 on, not {text}")))
+    index.ok_or_else(|| {
+        node.error(format!(
+            "expected a partition number of 0 or more, not {text}"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -155,7 +160,7 @@ records:
         };
         for indented in ["[\n{\"id\": 1},\n{\"id\": 2}\n]", "\n{\r\n\"id\": 1}\r\n{}"] {
             let error = read(indented).unwrap_err().to_string();
-            assert!(error.contains("several lines"), "{error}");
+            assert!(error.contains("multi-line JSON"), "{error}");
         }
         for lines in ["\n{\"id\": 1}\n{\"id\": 2}\n", "1\n2", "[warn] a\n[warn] b"] {
             assert_eq!(read(lines).unwrap().records.unwrap()["a"].len(), 2);
@@ -165,9 +170,9 @@ records:
     #[test]
     fn incomplete_entries_are_refused() {
         for (text, problem) in [
-            ("records: {a: [{key: k}]}", "either value"),
-            ("records: {a: [{id: 1}]}", "has no meaning here"),
-            ("records: {a: [{value: v, partition: -1}]}", "from 0 on"),
+            ("records: {a: [{key: k}]}", "exactly one of value"),
+            ("records: {a: [{id: 1}]}", "unknown key"),
+            ("records: {a: [{value: v, partition: -1}]}", "of 0 or more"),
             ("connectors: {a: {topics: b}}", "needs connector.class"),
             (
                 "connectors: {a: {connector.class: c, name: b}}",

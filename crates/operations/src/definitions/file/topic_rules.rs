@@ -27,7 +27,9 @@ fn clauses(rule: &str, node: &Node) -> Result<Settings> {
     if let Some(settings) = fields.remove("settings") {
         for (name, value) in settings.entries()? {
             if FIELDS.contains(&name.as_str()) {
-                return Err(value.error(format!("{name} is no setting; put it beside settings")));
+                return Err(value.error(format!(
+                    "{name} is not a topic setting; put it at the same level as settings"
+                )));
             }
             fields.insert(name.as_str(), value);
         }
@@ -45,7 +47,7 @@ fn clauses(rule: &str, node: &Node) -> Result<Settings> {
             // joined into one pattern, so its first item would decide that for all.
             let prefixes = items.iter().filter(|item| item.starts_with('^')).count();
             if prefixes != 0 && prefixes != items.len() {
-                return Err(value.error("begin all patterns of a list with ^, or none"));
+                return Err(value.error("either all patterns in a list must begin with ^, or none"));
             }
             items.join("|")
         } else {

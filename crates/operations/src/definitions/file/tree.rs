@@ -67,7 +67,11 @@ pub(super) fn read(text: &str) -> Result<Node> {
                     _,
                 ) => {}
                 (node, Value::Null) => document = node,
-                (node, _) => return Err(node.error("a second document begins; a file has one")),
+                (node, _) => {
+                    return Err(
+                        node.error("found a second YAML document; a file may contain only one")
+                    );
+                }
             },
         }
     }
@@ -85,7 +89,7 @@ impl<'t> Builder<'t> {
                 };
                 Err(FileError {
                     line: error.marker().line(),
-                    problem: format!("this is not YAML: {}{hint}", error.info()),
+                    problem: format!("invalid YAML: {}{hint}", error.info()),
                 })
             }
             None => Ok((Event::StreamEnd, 0)),
@@ -108,7 +112,7 @@ impl<'t> Builder<'t> {
             | Event::MappingStart(_, Some(tag))
                 if !tag.is_yaml_core_schema() =>
             {
-                return fail("tags have no meaning here; put a value that begins with ! in quotes");
+                return fail("YAML tags are not supported; quote a value that begins with !");
             }
             Event::Scalar(text, ScalarStyle::Plain, anchor, None)
                 if ["", "~", "null"].contains(&&*text) =>
@@ -127,12 +131,12 @@ impl<'t> Builder<'t> {
             Event::Alias(anchor) => {
                 // The parser refuses unknown anchors, so a missing one belongs to a node that is still being built.
                 let Some(node) = self.anchors.get(&anchor).cloned() else {
-                    return fail("an alias names itself");
+                    return fail("a YAML alias refers to itself");
                 };
                 self.count_copy(&node, depth)?;
                 return Ok(node);
             }
-            _ => return fail("the document ends too early"),
+            _ => return fail("unexpected end of the document"),
         };
 
         let node = Node { line, value };
@@ -158,7 +162,7 @@ impl<'t> Builder<'t> {
         self.copied_bytes += size_of::<MapEntry>();
         match &node.value {
             _ if self.copied_bytes > COPIED_BYTES_MAX || depth > DEPTH_MAX => {
-                Err(node.error("aliases copy too much"))
+                Err(node.error("YAML aliases expand to too much data"))
             }
             Value::Null | Value::Merge => Ok(()),
             Value::Text(text) | Value::Plain(text) => {
@@ -192,7 +196,7 @@ fn entries(children: Vec<Node>) -> Result<Vec<MapEntry>> {
 
         let name = key.text()?.to_owned();
         if !keys.insert(name.clone()) {
-            return Err(key.error(format!("{name} stands here a second time")));
+            return Err(key.error(format!("duplicate key {name}")));
         }
         entries.push((
             name,
@@ -267,7 +271,7 @@ impl Node {
             .parse()
             .ok()
             .filter(|count| *count > T::default());
-        count.ok_or_else(|| self.error(format!("expected a whole number above 0, not {text}")))
+        count.ok_or_else(|| self.error(format!("expected a positive integer, not {text}")))
     }
 
     pub(super) fn flag(&self) -> Result<bool> {
@@ -290,15 +294,17 @@ impl Node {
     pub(super) fn list(&self) -> Result<&[Node]> {
         match &self.value {
             Value::List(items) => Ok(items),
-            _ => Err(self.error("expected a list, with a - before each item; an empty one is []")),
+            _ => Err(self
+                .error("expected a list, with a - before each item; write [] for an empty list")),
         }
     }
 
     pub(super) fn entries(&self) -> Result<&[MapEntry]> {
         match &self.value {
             Value::Map(entries) => Ok(entries),
-            _ => Err(self
-                .error("expected lines of NAME: VALUE, with a space after the colon; none is {}")),
+            _ => Err(self.error(
+                "expected lines of NAME: VALUE, with a space after the colon; write {} for none",
+            )),
         }
     }
 
@@ -313,7 +319,7 @@ impl Node {
                 Some(nearest) => format!("did you mean {nearest}?"),
                 None => format!("expected {}", known.join(", ")),
             };
-            return Err(value.error(format!("{key:?} has no meaning here; {hint}")));
+            return Err(value.error(format!("unknown key {key:?}; {hint}")));
         }
 
         Ok(entries
