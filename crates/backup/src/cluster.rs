@@ -190,7 +190,7 @@ pub(crate) async fn read(
 
         if offsets.start <= before {
             return Err(failed(ClusterError::not_ready(format!(
-                "its leader sends nothing for offset {before}"
+                "its leader returned no data for offset {before}"
             ))));
         }
         // The next fetch reuses the memory of this response.

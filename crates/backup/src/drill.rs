@@ -42,13 +42,15 @@ pub struct DrillOutcome {
 #[derive(Debug, thiserror::Error)]
 pub enum DrillError {
     /// The location holds tiered storage.
-    #[error("this is a tier, and a drill needs a backup")]
+    #[error("this location holds tiered storage, but a drill needs a backup")]
     Tier,
     /// A restore would be refused for these reasons.
     #[error("a restore would be refused: {}", .0.join("; "))]
     Obstacles(Vec<String>),
     /// The node's volume is too small for the topics. The number is their size in bytes.
-    #[error("the topics need {0} bytes, which the node's volume cannot spare")]
+    #[error(
+        "the topics need {0} bytes, but the node's volume does not have that much space to spare"
+    )]
     NoRoom(u64),
     /// The restore failed.
     #[error(transparent)]

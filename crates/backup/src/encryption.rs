@@ -44,7 +44,7 @@ impl Key {
             .decode(text.trim())
             .ok()
             .and_then(|bytes| bytes.try_into().ok());
-        let advice = "a key is 32 random bytes in Base64; `openssl rand -base64 32` makes one";
+        let advice = "a key is 32 random bytes in Base64; `openssl rand -base64 32` generates one";
         bytes
             .map(Self)
             .ok_or_else(|| Error::Refused(advice.to_owned()))
@@ -68,7 +68,7 @@ impl Key {
         );
         object.resize(SALT_BYTES, 0);
         getrandom::fill(&mut object)
-            .map_err(|error| Error::Refused(format!("no random numbers: {error}")))?;
+            .map_err(|error| Error::Refused(format!("cannot generate random numbers: {error}")))?;
         for part in parts {
             object.extend_from_slice(part);
         }
@@ -92,8 +92,9 @@ impl Key {
                 let content = key.open_in_place(nonce(), Aad::empty(), sealed).ok()?;
                 Some(content.len())
             });
-        let length =
-            opened.ok_or_else(|| Error::damaged(name, "was changed, or has another key"))?;
+        let length = opened.ok_or_else(|| {
+            Error::damaged(name, "was modified, or was encrypted with a different key")
+        })?;
         Ok(bytes::Bytes::from(object).slice(SALT_BYTES..SALT_BYTES + length))
     }
 

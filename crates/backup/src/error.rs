@@ -99,7 +99,7 @@ impl ClusterError {
 
     /// Returns the error for the code with which a partition's leader has answered.
     pub(crate) fn of_leader(code: ErrorCode) -> Self {
-        Self::from(code).after("its leader answers ")
+        Self::from(code).after("its leader returned ")
     }
 
     /// Puts words before the sentence.

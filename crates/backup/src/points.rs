@@ -117,8 +117,8 @@ pub(crate) async fn newest(store: &Store) -> Result<Manifest, Error> {
         Some(_) if manifest.is_point => Ok(manifest),
         Some((point, _)) => store.manifest(point).await,
         None => Err(Error::Refused(format!(
-            "the backup is incomplete: its first round has not ended, and {} only saves its progress; run the \
-             backup again, or take what it has with --point {number} --partial",
+            "the backup is incomplete: its first round has not finished, and {} only records its progress; run the \
+             backup again, or restore what it has with --point {number} --partial",
             format::manifest_key(number)
         ))),
     }

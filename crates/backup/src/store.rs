@@ -365,7 +365,7 @@ impl Store {
             [format::FORMAT, cluster_id] => Ok(Some(cluster_id.to_owned())),
             [format::ENCRYPTED_FORMAT, cluster_id, key_id] => match &self.encryption {
                 Some(key) if key.id() == key_id => Ok(Some(cluster_id.to_owned())),
-                Some(_) => refused("is encrypted with another key"),
+                Some(_) => refused("is encrypted with a different key"),
                 None => refused("is encrypted; add --key-file"),
             },
             [first, ..] if !is_known(first) && first.starts_with("klamm-backup ") => {
@@ -401,7 +401,7 @@ impl Store {
         match hint.filter(|hint| Some(hint) > numbers.last()) {
             Some(lost) => Err(Error::damaged(
                 &format::manifest_key(lost),
-                "is missing; --point restores an earlier point, and `klamm backup --anew` goes on without it",
+                "is missing; --point restores an earlier point, and `klamm backup --anew` continues without it",
             )),
             None => Ok(numbers),
         }
@@ -429,7 +429,7 @@ impl Store {
         if crc32c::crc32c(&bytes) != catalog.crc {
             return Err(Error::damaged(
                 &catalog.key,
-                "has another checksum than its manifest says",
+                "does not match the checksum in its manifest",
             ));
         }
         format::decode(&catalog.key, &bytes)
@@ -520,7 +520,7 @@ impl Store {
 
     fn no_bucket(&self) -> Error {
         Error::Store(format!(
-            "the store does not find {}; create its bucket first",
+            "{} was not found in the object store; create its bucket first",
             self.location
         ))
     }

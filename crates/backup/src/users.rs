@@ -48,7 +48,7 @@ pub(crate) async fn read(admin: &Admin) -> Result<(Vec<Credential>, Option<Strin
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             "reading them needs an authorizer, and READ on the user resource * or ALTER on the cluster"
         }
-        _ => "this cluster shows them to nobody",
+        _ => "this cluster does not expose them",
     };
     Ok((
         names,

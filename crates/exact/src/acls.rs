@@ -73,7 +73,7 @@ impl Mirror {
         let failed = || {
             let site = self.target.name();
             format!(
-                "{site} must take the denials of {to} first, unless sync.topic.acls.enabled is false"
+                "the DENY ACLs of {to} must be copied to {site} first, unless sync.topic.acls.enabled is false"
             )
         };
         match acls::add_missing(&self.target.admin, &denials, &BTreeSet::new()).await {

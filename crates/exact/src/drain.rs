@@ -42,7 +42,7 @@ impl Mirror {
             // The source may itself be a copy of a third cluster, or have failed over to one.
             if let Some(other) = pair.other_writer() {
                 return Err(Error::new(format!(
-                    "topic {} takes its writes in cluster {other}, which this flow cannot fence",
+                    "topic {} is written to in cluster {other}, which this flow cannot fence",
                     pair.copy.name()
                 )));
             }
@@ -79,7 +79,7 @@ impl Mirror {
                     .map(|()| surveys)
             };
             fenced.await.context(format!(
-                "{} may be fenced, but is not copied to its end",
+                "{} may be fenced, but has not been fully copied",
                 self.source.name()
             ))
         };
@@ -150,7 +150,7 @@ impl Mirror {
                 has_roles &= topic.state.is_some();
                 if topic.takes_writes() {
                     return Err(Error::new(format!(
-                        "topic {} still takes writes",
+                        "topic {} still accepts writes",
                         topic.name()
                     )));
                 }
@@ -183,7 +183,7 @@ impl Mirror {
         if are_final {
             if let Some(pair) = pairs.iter().find(|pair| pair.source.takes_writes()) {
                 return Err(Error::new(format!(
-                    "topic {} still takes writes",
+                    "topic {} still accepts writes",
                     pair.source.name()
                 )));
             }

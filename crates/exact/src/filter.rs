@@ -79,7 +79,7 @@ mod tests {
             filter
                 .refusal(&"a".repeat(60))
                 .unwrap()
-                .contains("was given up")
+                .contains("was aborted")
         );
     }
 }

@@ -146,7 +146,7 @@ impl Site {
         let read = |group: &OffsetFetchResponseGroup<'_>| {
             let refused = |code| {
                 Error::new(format!(
-                    "{} answered {code} about group {}",
+                    "{} returned {code} for group {}",
                     self.name(),
                     group.group_id
                 ))

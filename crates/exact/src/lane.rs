@@ -349,7 +349,7 @@ impl<'m> Lane<'m> {
             let round = self.fetch_round(&mut session, from, reader).await;
             let Some(round) = round.inspect_err(|_| reader.failed())? else {
                 tracing::info!(
-                    "{}: the nearest replica does not answer; reading from the leader",
+                    "{}: the nearest replica does not respond; reading from the leader",
                     self.mirror.source.name()
                 );
                 reader.failed();
@@ -465,7 +465,7 @@ impl<'m> Lane<'m> {
         for data in &response.partitions {
             let too_old = || {
                 Error::new(format!(
-                    "{} has no topic ids in fetches; it needs Kafka 3.1 or newer",
+                    "{} does not support topic ids in fetch requests; Kafka 3.1 or newer is required",
                     mirror.source.name()
                 ))
             };

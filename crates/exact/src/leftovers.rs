@@ -142,8 +142,8 @@ impl Leftovers {
     pub(super) fn verdict(&self) -> Option<String> {
         if let Some(offset) = self.given_up_at {
             return Some(format!(
-                "up to offset {offset} the source has compacted more than {LEFTOVER_KEYS_MAX} keys that the copy has \
-                 not, so deleted keys cannot be ruled out"
+                "up to offset {offset}, the source has compacted more than {LEFTOVER_KEYS_MAX} keys that the copy \
+                 has not compacted, so the copy may still contain deleted keys"
             ));
         }
         let count = self.alive.len();

@@ -146,7 +146,7 @@ impl Mirror {
             .await
         {
             Err(error) if error.is_lack_of_exact_mirrors() => Err(Error::new(format!(
-                "the direction cannot be reversed: {} has no exact mirrors; leave out --reverse",
+                "the direction cannot be reversed: {} does not support exact mirrors; omit --reverse",
                 self.source.name()
             ))),
             _ => Ok(()),

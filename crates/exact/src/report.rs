@@ -64,7 +64,7 @@ impl Report {
     pub(super) fn warnings_of_groups_ahead(&self) -> Vec<String> {
         let warning = |group: &GroupStatus| {
             format!(
-                "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
+                "group {} is {AHEAD}; unless it has consumed there, reset its offsets before it starts",
                 group.group
             )
         };
@@ -110,8 +110,8 @@ impl Mirror {
                 (Some(error), _) => report.status.problems.insert(0, error.clone()),
                 (None, Some(silence_ms)) if is_copying && silence_ms > SILENCE_MS_MAX => {
                     let problem = format!(
-                        "no mirror has fetched for {} s, at least of some partitions; start `klamm mirror --exact`, \
-                         or if it runs, look for a broker of the source that hangs",
+                        "no mirror has fetched for {} s, at least for some partitions; start `klamm mirror --exact`, \
+                         or if it is running, look for an unresponsive source broker",
                         silence_ms / 1000
                     );
                     report.status.problems.insert(0, problem);
@@ -374,7 +374,9 @@ impl Mirror {
                 ));
             }
         } else if pair.is_some_and(|pair| pair.source.takes_writes()) {
-            report.status.problems.push(format!("topic {name} takes writes in both clusters; a running `klamm mirror --exact` fences the old side"));
+            report.status.problems.push(format!(
+                "topic {name} accepts writes in both clusters; a running `klamm mirror --exact` fences the old side"
+            ));
         }
         report.status.topics.push(row);
     }

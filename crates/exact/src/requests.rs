@@ -160,9 +160,9 @@ impl Site {
 
     pub(super) async fn written(&self, sent: SentWrites) -> Each<Range<i64>> {
         let explain = |code| match code {
-            ErrorCode::OFFSET_OUT_OF_RANGE => {
-                Error::new("the copy's end has moved; another mirror process writes to it")
-            }
+            ErrorCode::OFFSET_OUT_OF_RANGE => Error::new(
+                "the copy's log end offset has changed; another mirror process is writing to it",
+            ),
             code => self.refusal(code),
         };
         let outcomes = sent.outcomes().await.context(self.name())?;
@@ -182,7 +182,7 @@ impl Site {
 
     pub(super) fn silent(&self) -> Error {
         Error::new(format!(
-            "{} left the partition out of its answer",
+            "{} omitted the partition from its response",
             self.name()
         ))
     }

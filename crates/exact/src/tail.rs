@@ -234,7 +234,7 @@ impl Mirror {
             .find(|view| view.name.partition == partition && saved.state.as_ref() == Some(&state));
         view.ok_or_else(|| {
             Error::new(format!(
-                "the name {name} is needed for a diverged tail; delete that topic"
+                "the topic name {name} is needed to save diverged records; delete the existing topic"
             ))
         })
     }

@@ -275,7 +275,7 @@ impl Mirror {
         {
             // The target does not know the setting `MIRROR_STATE`, as Apache Kafka does not.
             Err(error) if error.is_lack_of_exact_mirrors() => Err(Error::new(format!(
-                "{site} has no exact mirrors; the target must be Klamm"
+                "{site} does not support exact mirrors; the target must be Klamm"
             ))),
             outcome => outcome,
         }

@@ -167,7 +167,7 @@ impl Mirror {
         let copies = describe(&self.target, any_broker, &names, all_settings).await?;
         differences.extend(
             self.outdated(surveys)
-                .map(|name| format!("the copy of {name} is that of a deleted topic")),
+                .map(|name| format!("the copy of {name} belongs to a deleted topic")),
         );
 
         let mut pairs = Vec::new();
@@ -190,7 +190,7 @@ impl Mirror {
             let present = pair.copy.topic.partitions.len();
             if wanted != present {
                 differences.push(format!(
-                    "topic {name} has {wanted} partitions, and its copy {present}"
+                    "topic {name} has {wanted} partitions, but its copy has {present}"
                 ));
             }
             // Only the settings that a mirror copies have to agree.
@@ -198,7 +198,7 @@ impl Mirror {
                 let copied = copy.get(&setting).map_or("nothing", |config| &config.value);
                 if copied != value {
                     differences.push(format!(
-                        "topic {name} has {setting}={value}, and its copy {copied}"
+                        "topic {name} has {setting}={value}, but its copy has {copied}"
                     ));
                 }
             }
@@ -412,7 +412,7 @@ impl Mirror {
         for (name, gap) in gaps {
             if !gap.is_copied {
                 let difference =
-                    format!("share group {group} has no state of {name} in the target");
+                    format!("share group {group} has no state for {name} in the target");
                 comparison.differences.push(difference);
             } else if gap.is_ahead && gap.missing == 0 {
                 comparison.advanced_groups.push(group.to_owned());

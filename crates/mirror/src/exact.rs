@@ -174,7 +174,7 @@ fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_conn
         .find(|name| name.starts_with(PREFIX) && !NAMES.contains(&name.as_str()))
     {
         let message = format!(
-            "{name} is no setting; exact mirrors have {}",
+            "unknown setting {name}; exact mirrors support {}",
             NAMES.join(", ")
         );
         return Err(klamm_connect::Error::config(message));

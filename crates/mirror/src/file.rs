@@ -98,7 +98,7 @@ impl MirrorFile {
                 .split_once('#')
                 .is_some_and(|(before, _)| before.trim().eq_ignore_ascii_case("false"))
             {
-                tracing::warn!("{name} is taken as false; a comment needs a line of its own");
+                tracing::warn!("{name} is treated as false; a comment must be on its own line");
                 *value = "false".to_owned();
             }
         }

@@ -197,8 +197,8 @@ fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
         && ["topics", "topics.exclude"].iter().all(is_same)
     {
         return Err(Error::config(format!(
-            "{flow} and {back} copy the same topics under the same names, so records would go in a circle; \
-             give each flow its own topics, or use DefaultReplicationPolicy"
+            "{flow} and {back} copy the same topics under the same names, so records would go in a circle; give \
+             each flow its own topics, or use DefaultReplicationPolicy"
         )));
     }
     Ok(())

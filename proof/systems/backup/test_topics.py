@@ -64,7 +64,7 @@ class Topics(Case):
         self.assertRegex(said, r"empty +empty")
         self.assertEqual(values(self.broker, "empty"), [])
         self.assertNotRegex(said, r"later +later")
-        self.assertIn("those of restore point", said)
+        self.assertIn("come from restore point", said)
 
     def test_a_new_name_and_no_overwriting(self):
         self.point()
@@ -147,7 +147,7 @@ class Topics(Case):
         until(has_one_stopped, what="a writer to stop")
         has_one_stopped()
         self.assertEqual({it.poll() for it in writers}, {None, 1})
-        self.assertIn("another backup writes", (self.folder / "writers.log").read_text())
+        self.assertIn("another backup is writing", (self.folder / "writers.log").read_text())
         for writer in writers:
             writer.kill()
             writer.wait()
@@ -159,7 +159,7 @@ class Topics(Case):
         self.sh("klamm topic delete t; klamm topic create t --partitions 1")
         write(self.broker, "t", ["x", "y", "z"])
         self.point()
-        self.assertIn("made again", self.sh("klamm backup list --from backup"))
+        self.assertIn("deleted and recreated", self.sh("klamm backup list --from backup"))
         self.assertEqual(self.restored("new"), ["x", "y", "z"])
         self.assertEqual(self.restored("old", f"--point {first}"), ["a", "b"])
 

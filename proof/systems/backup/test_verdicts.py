@@ -150,7 +150,7 @@ class Verdicts(Case):
         self.assertNotIn(b"the secret value", self.stored_bytes())
         for command in [ONCE, RESTORE, "klamm backup verify --from backup"]:
             self.assertIn("add --key-file", self.sh(command, 1))
-            self.assertIn("another key", self.sh(f"{command} --key-file other", 1))
+            self.assertIn("a different key", self.sh(f"{command} --key-file other", 1))
         self.assertIn(
             "not encrypted", self.sh("klamm backup --to plain --once; klamm backup --to plain --once --key-file key", 1)
         )
@@ -160,7 +160,7 @@ class Verdicts(Case):
         self.assertIn("Read back 1 record", self.sh(drill))
         (file,) = self.folder.glob("backup/**/*.batches")
         file.write_bytes(file.read_bytes()[::-1])
-        self.assertIn("was changed", self.sh(drill, 1))
+        self.assertIn("was modified", self.sh(drill, 1))
         self.assertEqual(list((self.folder / "scratch").iterdir()), [])
 
     def test_erased_records_leave_and_their_neighbours_stay(self):
@@ -195,5 +195,5 @@ class Verdicts(Case):
         self.assertIn("--registry URL", self.sh(f"{RESTORE} --topic pay", 1))
         self.sh(f"{RESTORE} --topic pay --registry {registry}")
         self.assertEqual(rest(f"{registry}/schemas/ids/2")["schema"], '"long"')
-        self.assertIn("change their meaning", self.sh(f"{RESTORE} --topic other --registry {registry}", 1))
+        self.assertIn("would be misread", self.sh(f"{RESTORE} --topic other --registry {registry}", 1))
         self.sh(f"{RESTORE} --topic other --no-schemas")

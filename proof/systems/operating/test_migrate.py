@@ -72,7 +72,7 @@ class Migration(Case):
         said = self.sh(names + plan)
         self.assertIn("num.partitions=2", said)
         self.assertNotIn("orders", self.sh(f"klamm topic list -b {new}"))
-        self.assertIn("nothing is copied yet", self.sh(names + finish, 1))
+        self.assertIn("nothing has been copied yet", self.sh(names + finish, 1))
 
         copying = self.spawn("copy", "bash", "-c", f"{names}exec {copy}")
         until(lambda: "caught up" in (self.folder / "copy.log").read_text(), what="the copies")

@@ -88,7 +88,7 @@ impl Extent {
         Err(Error::damaged(
             key,
             format!(
-                "has other bytes for offsets {} to {}: {fault}",
+                "has unexpected data for offsets {} to {}: {fault}",
                 self.start,
                 self.end - 1
             ),

@@ -90,8 +90,8 @@ impl Group {
         }
         let Some(unnamed) = &self.unnamed_finished else {
             return Some(format!(
-                "share group {name} gets all records again from its first unfinished one on, since the release that \
-                 wrote this point kept no more"
+                "share group {name} will receive all records again, starting at its first unfinished one, because \
+                 the release that wrote this restore point stored only that offset"
             ));
         };
 
@@ -100,12 +100,13 @@ impl Group {
         let untaken: i64 = untaken.map(|range| range.to_range().count()).sum();
         let count = untaken + unnamed.values().sum::<i64>();
         let cause = if untaken > 0 {
-            "this cluster takes"
+            "this cluster accepts"
         } else {
-            "the cluster of the backup has told"
+            "the backed-up cluster reported"
         };
         (count > 0).then(|| {
-            format!("share group {name} gets up to {count} finished records again, since {cause} only start offsets")
+            format!("share group {name} will receive up to {count} finished records again, because {cause} only \
+                start offsets")
         })
     }
 }

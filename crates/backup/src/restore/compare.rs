@@ -77,7 +77,7 @@ impl Restore {
                 comparison.records += expected.records;
                 if found != expected {
                     comparison.differences.push(format!(
-                        "{} has other batches: {} records, and the backup {}",
+                        "{} differs from the backup: it has {} records, and the backup has {}",
                         led.name, found.records, expected.records
                     ));
                 }
@@ -137,7 +137,8 @@ impl Restore {
             match stored.get(&partition).map(PartitionState::carried) {
                 Some(found) if found == wanted => {}
                 Some(found) => differences.push(format!(
-                    "share group {name} has another state in {partition}, and would get {} finished records again",
+                    "share group {name} has a different state in {partition}, and would receive {} finished records \
+                     again",
                     wanted.count_repeated_by(&found)
                 )),
                 None => differences.push(format!("share group {name} has no state in {partition}")),

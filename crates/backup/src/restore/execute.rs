@@ -192,7 +192,7 @@ impl Restore {
                 Err(Error::Cluster(error))
                     if error.is_retriable() && first_failure.elapsed() < RESTORE_PATIENCE =>
                 {
-                    tracing::info!("the restore tries again: {error}");
+                    tracing::info!("the restore is retrying: {error}");
                     cluster::pause_after(first_failure).await;
                 }
                 result => {
@@ -390,7 +390,7 @@ fn set(name: &str, value: &str) -> AlterConfig {
 
 fn not_shown(topic: &str) -> Error {
     Error::not_ready(format!(
-        "the cluster does not show topic {topic} as this restore has created it"
+        "topic {topic}, which this restore created, is not visible in the cluster as expected"
     ))
 }
 

@@ -289,8 +289,8 @@ impl Restore {
             let goes_on = goes_on || repeated > 0 && repeated == topics.len();
             if repeated > 0 && !goes_on && !options.is_only_topics && !options.revives_rights {
                 restore.plan.warnings.push(
-                    "some of these topics were restored before; users and ACLs that were deleted since come back, \
-                     unless you add --only-topics"
+                    "some of these topics were restored before; users and ACLs that have since been deleted will be \
+                     recreated, unless you add --only-topics"
                         .to_owned(),
                 );
             }
@@ -415,7 +415,11 @@ impl Restore {
         warnings.extend(
             configs
                 .extract_if(.., |key, _| is_unknown(key))
-                .map(|(key, _)| format!("topic {name} loses {key}, which Klamm does not have")),
+                .map(|(key, _)| {
+                    format!(
+                        "topic {name} will be restored without {key}, which Klamm does not support"
+                    )
+                }),
         );
 
         let setting = |name: &str| configs.get(name).or(inherited.get(name));
@@ -451,7 +455,7 @@ impl Restore {
 
         if options.replication_factor.is_none() && state.replicas > brokers {
             warnings.push(format!(
-                "topic {name} gets {brokers} of its {} replicas",
+                "topic {name} will have only {brokers} of its {} replicas",
                 state.replicas
             ));
         }
@@ -507,7 +511,7 @@ impl Restore {
                 };
                 if klamm_exact::lacks_exact_mirrors(&refusal) {
                     return Err(Error::Refused(
-                        "this cluster cannot take records at their offsets; restore into Klamm"
+                        "this cluster cannot write records at their original offsets; restore into Klamm"
                             .to_owned(),
                     ));
                 }
@@ -587,13 +591,13 @@ async fn open(
     {
         if store.is_encrypted() {
             return Err(Error::Refused(format!(
-                "{} is a tier, which has no key; leave out --key-file",
+                "{} is tiered storage, which has no encryption key; omit --key-file",
                 store.location
             )));
         }
         if let Moment::Point(_) = options.moment {
             return Err(Error::Refused(format!(
-                "{} is a tier, which has no restore points",
+                "{} is tiered storage, which has no restore points",
                 store.location
             )));
         }

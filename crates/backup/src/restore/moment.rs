@@ -90,7 +90,7 @@ impl Plan {
 
         let whole = manifest
             .earlier_whole_point
-            .map(|(point, _)| format!("take --point {point}, or "));
+            .map(|(point, _)| format!("use --point {point}, or "));
         self.obstacles.push(format!(
             "{torn}; {}add --allow-torn-transactions",
             whole.unwrap_or_default()
@@ -103,8 +103,8 @@ impl Plan {
         let taken_ms = source.manifest.taken_ms;
         if cut.is_before_commits {
             self.warnings.push(format!(
-                "transactions, the offsets of groups and the positions of connectors are those of restore point \
-                 {point}, so a partition also ends before its first later commit; --allow-torn-transactions keeps those"
+                "transactions, group offsets and connector positions come from restore point {point}, so each \
+                 partition also ends before its first later commit; --allow-torn-transactions keeps the later records"
             ));
         } else if cut.time_ms != i64::MAX && (source.next_ms.is_some() || !source.is_past) {
             // Records are cut by their timestamps alone: those of the next point, or all of them if the source has no
@@ -131,14 +131,14 @@ impl Plan {
         if let Some(names) = topics_that(&|oldest_ms, _| oldest_ms < taken_ms - TIMESTAMP_SLACK_MS)
         {
             self.warnings.push(format!(
-                "records of {names} carry timestamps from before they were written, so --at may restore some that \
-                 came after its time; --point {point} has none of them"
+                "records of {names} have timestamps earlier than their write time, so --at may restore some that \
+                 were written after the given time; --point {point} has none of them"
             ));
         }
         if let Some(names) = topics_that(&|_, newest_ms| newest_ms > next_ms + TIMESTAMP_SLACK_MS) {
             self.warnings.push(format!(
-                "records of {names} carry timestamps from after they were written, so --at may end them too early; \
-                 the restore point of {} has them all",
+                "records of {names} have timestamps later than their write time, so --at may stop too early; the \
+                 restore point of {} has them all",
                 format_time(next_ms)
             ));
         }

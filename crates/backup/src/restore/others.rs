@@ -58,10 +58,9 @@ impl Restore {
                 (_, true) if keeps_a_name => self.plan.obstacles.push(format!(
                     "group {name} has members; stop them, or add --no-groups"
                 )),
-                (_, true) => self
-                    .plan
-                    .warnings
-                    .push(format!("group {name} has members, and gets no offsets")),
+                (_, true) => self.plan.warnings.push(format!(
+                    "group {name} has members, so its offsets are not restored"
+                )),
                 _ => {
                     // A point of an early release does not say whether any records would be repeated.
                     match group.repeats(&name, takes_ranges) {
@@ -110,7 +109,7 @@ impl Restore {
                 warnings.insert(format!("user {user} exists, and keeps its password"));
             } else if keeps_rights {
                 warnings.insert(format!(
-                    "user {user} was deleted since, and stays so; --old-rights brings it back"
+                    "user {user} has since been deleted, and is not restored; --old-rights restores it"
                 ));
             } else if credential.keys.is_none() {
                 warnings.insert(format!(
@@ -176,7 +175,7 @@ impl Restore {
             .flat_map(|brokers| brokers.extract_if(.., |name, _| name != definitions::ALL_BROKERS));
         for (id, settings) in of_one.filter(|(_, settings)| !settings.is_empty()) {
             self.plan.warnings.push(format!(
-                "the own settings of broker {id} are left out: {settings:?}"
+                "the per-broker settings of broker {id} are not restored: {settings:?}"
             ));
         }
 
@@ -194,7 +193,7 @@ impl Restore {
                     .extract_if(.., |difference| difference.old.is_some())
                     .filter(|difference| difference.new.is_some());
                 self.plan.warnings.extend(kept.map(|difference| {
-                    format!("the cluster keeps its own value, and not the backup's: {difference}")
+                    format!("the cluster keeps its own value instead of the backup's: {difference}")
                 }));
                 if differences.is_empty() {
                     continue;

@@ -57,7 +57,7 @@ pub(super) fn wanted(
         let foreign = only_new.filter(|acl| !acl.denies() && !wanted.contains(acl));
         widening.extend(foreign.map(|acl| {
             format!(
-                "{} has a right that {} lacks: {acl}",
+                "{} has a permission that {} lacks: {acl}",
                 topic.name, topic.source
             )
         }));
@@ -72,7 +72,7 @@ pub(super) fn wanted(
         .filter(is_concerned)
         .filter(|acl| !wanted.contains(acl));
     let removed = removed.map(|acl| {
-        format!("this ACL was deleted since, and only --old-rights brings it back: {acl}")
+        format!("this ACL has since been deleted, and is restored only with --old-rights: {acl}")
     });
     let removed = abridged(removed.collect());
     plan.warnings.extend(removed);

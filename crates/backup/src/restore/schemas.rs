@@ -112,7 +112,7 @@ pub(super) async fn plan(
         }
         (None, None) => {
             plan.warnings.push(
-                "the schemas are left out, and a new registry will give their ids to others"
+                "the schemas are not restored, so a new registry will assign their ids to other schemas"
                     .to_owned(),
             );
             return Ok(nothing);
@@ -222,8 +222,9 @@ fn missing<'v>(
             None => missing.push(version),
             Some((_, schema)) if is_same_schema(schema, &version.schema) => {}
             Some((other, _)) => obstacles.push(format!(
-                "schema id {} is that of subject {} in the backup, and another schema of {other} here, so records would \
-                 change their meaning; restore into a cluster without a registry, or add --no-schemas",
+                "schema id {} belongs to subject {} in the backup, but to a different schema of {other} in this \
+                 cluster, so records would be misread; restore into a cluster without a registry, or add \
+                 --no-schemas",
                 version.id, version.subject
             )),
         }
@@ -306,7 +307,7 @@ fn lost_settings(stored: &Schemas, want: &Schemas, have: &Schemas) -> Vec<String
                 .get(name)
                 .map_or(format!("no {name}"), |own| format!("{name}={own}"));
             sentences.push(format!(
-                "{owner} has {own} here, and does not get the backup's {name}={value}"
+                "{owner} has {own} in this cluster, so the backup's {name}={value} is not applied"
             ));
         }
     };

@@ -29,8 +29,9 @@ use crate::{Error, Selection};
 
 /// A folder with a higher partition number is ignored, because the number sizes a vector.
 const PARTITIONS_MAX: i32 = 1 << 20;
-const CAVEAT: &str = "a tier has only closed segments, and no settings, groups or partitions without one. The topics \
-                      get retention.ms=-1, and a transaction whose marker was not tiered is aborted";
+const CAVEAT: &str = "tiered storage contains only closed segments: no settings, no groups, and no partitions \
+    without a closed segment. The topics get retention.ms=-1, and a transaction whose marker was not uploaded is \
+    aborted";
 
 #[derive(Clone)]
 pub(super) struct Segment {
@@ -54,7 +55,7 @@ pub(super) async fn cluster_folder(store: &Store) -> Result<Option<String>, Erro
     }
     match &clusters[..] {
         [_, _, ..] => Err(Error::Refused(format!(
-            "{} has the tiers of several clusters; add one of {} to it",
+            "{} holds the tiered storage of several clusters; append one of {} to the location",
             store.location,
             clusters.join(", ")
         ))),
@@ -105,7 +106,7 @@ pub(super) async fn read(
             }
             if is_ambiguous {
                 source.warnings.push(format!(
-                    "{name} has its id, because several topics had its name"
+                    "{name} includes its topic id, because several topics had the same name"
                 ));
             }
 
@@ -206,7 +207,7 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
             let first = span.offsets.end;
             let last = segment.offsets.start - 1;
             span.lack = Some(format!(
-                "{folder} has no whole segment for offsets {first} to {last}"
+                "{folder} has no complete segment for offsets {first} to {last}"
             ));
         }
         if segment.offsets.end > span.offsets.end {
@@ -225,7 +226,7 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
     let is_outside =
         |offsets: Range<i64>| offsets.start < span.offsets.start || offsets.end > span.offsets.end;
     let lost = unfinished.filter(|folder| offsets_of(folder).is_some_and(is_outside));
-    warnings.extend(lost.map(|folder| format!("{folder} is not whole, and is left out")));
+    warnings.extend(lost.map(|folder| format!("{folder} is incomplete, and is skipped")));
     Ok(span)
 }
 
@@ -346,8 +347,9 @@ impl Segment {
                 }
 
                 // This checks the CRC of each batch. A tier has no stored sum to compare the result with.
-                checksum(&bytes)
-                    .map_err(|error| Error::damaged(key, format!("has a wrong batch: {error}")))?;
+                checksum(&bytes).map_err(|error| {
+                    Error::damaged(key, format!("has a corrupt batch: {error}"))
+                })?;
 
                 // Each part has whole batches, and about the size of one append.
                 let parts = Batches::parts((&bytes[..]).take(bytes.len() as u64));

@@ -241,7 +241,7 @@ impl Cursor {
             self.begin_anew(ids)
         } else {
             self.diverge(
-                &format!("it has other records at offset {}", last.offset),
+                &format!("it has different records at offset {}", last.offset),
                 ids,
             )
         }
@@ -365,8 +365,22 @@ mod tests {
             ("abcde", 0..4, 1, 1, Some(3..4), ""),
             ("abc", 0..3, 1, 1, None, ""),
             ("ab", 0..2, 1, 2, Some(0..2), "it ends at offset 2"),
-            ("abx", 0..3, 0, 2, Some(0..3), "other records at offset 2"),
-            ("abxyz", 1..5, 1, 2, Some(1..5), "other records at offset 2"),
+            (
+                "abx",
+                0..3,
+                0,
+                2,
+                Some(0..3),
+                "different records at offset 2",
+            ),
+            (
+                "abxyz",
+                1..5,
+                1,
+                2,
+                Some(1..5),
+                "different records at offset 2",
+            ),
             ("abcde", 3..5, 0, 1, Some(3..5), ""),
             (
                 "abcdef",

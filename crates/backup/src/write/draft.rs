@@ -118,7 +118,7 @@ impl Manifest {
         let is_lost = !self.topics.is_empty() && !Life::of_manifest(self).goes_on_in(now);
         if is_lost && let Some((point, _)) = self.earlier_whole_point.or(self.earlier_point) {
             let text = format!(
-                "the cluster has lost all its topics, and has kept its id; --point {point} restores them"
+                "the cluster has lost all its topics, but has kept its id; --point {point} restores them"
             );
             self.gaps.push(Gap {
                 number: self.number,
@@ -166,7 +166,7 @@ impl Manifest {
         }
 
         let what = if is_made_again {
-            "was deleted and made again"
+            "was deleted and recreated"
         } else {
             "is gone, or no longer selected"
         };
@@ -180,7 +180,7 @@ impl Manifest {
 
         let offsets = Some(topic.partitions.iter().map(|log| log.end - log.start).sum());
         self.notice(format!(
-            "topic {name} {what}; restore points up to {point} keep its records of their time"
+            "topic {name} {what}; restore points up to {point} still contain its earlier records"
         ));
 
         // Earlier topics of this name stay listed, up to a limit: a producer may have created the last one by

@@ -59,7 +59,8 @@ impl Ledger {
             .find(|owner| owner != cluster_id)
         {
             return Err(Error::Refused(format!(
-                "{location} holds the backup of cluster {other}, and this is cluster {cluster_id}; choose another location"
+                "{location} holds the backup of cluster {other}, but this is cluster {cluster_id}; choose another \
+                 location"
             )));
         }
 
@@ -72,7 +73,7 @@ impl Ledger {
         }
 
         let random = getrandom::u64()
-            .map_err(|error| Error::Refused(format!("no random numbers: {error}")))?;
+            .map_err(|error| Error::Refused(format!("cannot generate random numbers: {error}")))?;
         Ok(Self {
             store,
             last,
@@ -119,7 +120,7 @@ impl Ledger {
         let location = &self.store.location;
         let key = format::manifest_key(manifest.number);
         Err(Error::Refused(format!(
-            "another backup writes to {location}: it has written {key}; this one stops"
+            "another backup is writing to {location}: it has written {key}; stopping this backup"
         )))
     }
 
@@ -212,7 +213,7 @@ impl Ledger {
     async fn occupant(&self, key: &str) -> Result<Bytes, Error> {
         let pending = || {
             Error::Store(format!(
-                "another write of {}/{key} is on its way",
+                "another write of {}/{key} is in progress",
                 self.store.location
             ))
         };

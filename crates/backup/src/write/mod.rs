@@ -187,7 +187,7 @@ impl Backup {
                     }
                     Err(error) if error.is_transient() => {
                         tracing::warn!(
-                            "the backup has made no restore point, and tries again: {error}"
+                            "the backup could not create a restore point, and will retry: {error}"
                         );
                         sleep(interval.min(FAILED_ROUND_PAUSE_MAX)).await;
                     }
@@ -333,7 +333,7 @@ impl Backup {
         }
         let location = &self.ledger.store.location;
         Err(Error::Refused(format!(
-            "{location} holds the backup of cluster {known}, and the brokers now are cluster {now}"
+            "{location} holds the backup of cluster {known}, but the brokers now belong to cluster {now}"
         )))
     }
 

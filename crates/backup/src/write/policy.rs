@@ -103,7 +103,7 @@ fn describe_shorter_retention(last: &Manifest, stored: &Policy, next: &Policy) -
     }
 
     Some(format!(
-        "The retention falls from {} to {}, which deletes the restore points before {} except the last whole one.",
+        "The retention drops from {} to {}, which deletes the restore points before {} except the last complete one.",
         stored
             .retention_ms
             .map_or_else(|| "forever".to_owned(), shown_duration),

@@ -29,8 +29,8 @@ pub(super) fn problems(store: &Store, last: &Manifest) -> Vec<String> {
     let mut problems = cluster::abridged(lacks);
     if is_torn {
         problems.push(
-            "a moment between commits needs Describe on all transactional ids, and under load Klamm 0.2.0 and Alter on \
-             the cluster; --allow-torn-transactions does without one"
+            "a transactionally consistent restore point needs Describe on all transactional ids, and under load also \
+             Klamm 0.2.0 or later and Alter on the cluster; --allow-torn-transactions drops this requirement"
                 .to_owned(),
         );
     }
@@ -58,8 +58,8 @@ pub(super) async fn check_history(admin: &Admin, store: &Store) -> Result<(), Er
     };
 
     let problem = format!(
-        "{place} is empty, and held restore point {point}; is it still mounted? To begin again, add --anew and give \
-         the retention and the topics again"
+        "{place} is empty, but previously held restore point {point}; is it still mounted? To start over, add --anew \
+         and specify the retention and the topics again"
     );
     report.problems = vec![problem.clone()];
     report.is_copying = false;
@@ -110,7 +110,7 @@ impl Backup {
 
         let report_failure = match timeout(REPORT_PATIENCE, publish(&report, &self.admin)).await {
             Ok(outcome) => outcome.err().map(|error| error.to_string()),
-            Err(_) => Some("the cluster does not answer".to_owned()),
+            Err(_) => Some("the cluster does not respond".to_owned()),
         };
         if let Some(reason) = &report_failure
             && report_failure != self.report_failure

@@ -192,10 +192,7 @@ impl Ledger {
             let checks = needed.map(async |pack| {
                 self.store.check_size(&pack.key, pack.bytes()).await?;
                 if damaged.contains(&pack.key) {
-                    Err(Error::damaged(
-                        &pack.key,
-                        "has failed a check of its content",
-                    ))
+                    Err(Error::damaged(&pack.key, "failed a content check"))
                 } else {
                     Ok(())
                 }

@@ -211,7 +211,7 @@ async fn check_rights(
 
     let mut unlisted = BTreeSet::new();
     let mut has_answer = false;
-    let mut failure = Error::not_ready("no broker answers");
+    let mut failure = Error::not_ready("no broker responded");
     // A broker that times out is skipped.
     for answer in join_all(asked).await.into_iter().flatten() {
         match answer {

@@ -12,29 +12,31 @@ pub enum Error {
         source: klamm_operations::Error,
     },
     /// The new cluster has not taken all definitions.
-    #[error("the definitions are not copied: {0}")]
+    #[error("the definitions could not be copied: {0}")]
     Definitions(#[source] klamm_operations::Error),
     /// A step of the mirror failed.
     #[error(transparent)]
     Mirror(#[from] crate::Error),
     /// These reasons forbid the move.
-    #[error("the cluster cannot be moved as it is: {}", .0.join("; "))]
+    #[error("the cluster cannot be migrated in its current state: {}", .0.join("; "))]
     Forbidden(Vec<String>),
     /// There is nothing left to copy, because the new cluster takes the writes.
-    #[error("the move is finished already")]
+    #[error("the migration is already finished")]
     AlreadyFinished,
     /// The old cluster must stay fenced, because the new one takes the writes.
-    #[error("the move is finished, and the new cluster may have records that the old one lacks")]
+    #[error(
+        "the migration is finished, and the new cluster may have records that the old one lacks"
+    )]
     TooLateToCancel,
     /// The new cluster has copies of these topics, which were deleted. A copy may be the last one, so a person
     /// deletes it.
     #[error("these topics were deleted in the old cluster after they were copied: {}", .0.join(", "))]
     OutdatedCopies(Vec<String>),
     /// The mirror has had these problems for too long.
-    #[error("the copies do not catch up: {}", .0.join("; "))]
+    #[error("the copies are not catching up: {}", .0.join("; "))]
     NotCatchingUp(Vec<String>),
     /// A switch was asked for before the copying.
-    #[error("nothing is copied yet")]
+    #[error("nothing has been copied yet")]
     NothingCopied,
     /// These groups have members in the old cluster.
     #[error("these groups have members: {}", .0.join(", "))]
@@ -52,7 +54,7 @@ pub enum Error {
     #[error("the switch gave up: {0}")]
     GaveUp(#[source] Box<Error>),
     /// The new cluster takes the writes, but has these problems.
-    #[error("the new cluster takes the writes, but its clients must not start yet: {}", .0.join("; "))]
+    #[error("the new cluster accepts writes, but its clients must not start yet: {}", .0.join("; "))]
     Unsettled(Vec<String>),
 }
 

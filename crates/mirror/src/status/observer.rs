@@ -107,7 +107,7 @@ impl Observer {
             }
             described => {
                 described
-                    .context("cannot tell whether a mirror runs")?
+                    .context("cannot determine whether a mirror is running")?
                     .members
             }
         };

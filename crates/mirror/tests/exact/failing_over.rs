@@ -178,7 +178,7 @@ async fn a_silent_mirror_is_a_problem_that_names_both_causes() {
         "{problems:?}"
     );
     assert!(
-        problems[0].contains("a broker of the source that hangs"),
+        problems[0].contains("an unresponsive source broker"),
         "{problems:?}"
     );
 }

@@ -174,7 +174,9 @@ async fn topics_of_the_target_and_kept_copies_are_not_touched() {
     .await;
     let report = forward(&a, &b).promote(PLANNED).await.unwrap();
     assert!(
-        report.status.skipped[0].reason.contains("is no copy of it"),
+        report.status.skipped[0]
+            .reason
+            .contains("is not a copy of it"),
         "{report:?}"
     );
     assert_eq!(
@@ -337,7 +339,7 @@ async fn a_copy_with_a_wide_gap_is_copied_on_but_cannot_be_fenced() {
             .await
             .unwrap_err()
             .to_string()
-            .contains("takes its writes in cluster C")
+            .contains("is written to in cluster C")
     );
 }
 

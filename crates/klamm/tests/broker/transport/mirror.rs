@@ -142,7 +142,7 @@ fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
     check(
         "--exact --set klamm.exact.follow.deletions=false",
         1,
-        "is no setting",
+        "unknown setting",
     );
     source.run("produce orders", "1\n2\n");
     let mirror = west.spawn(west.command("mirror --exact --listen 127.0.0.1:0"));
