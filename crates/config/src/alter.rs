@@ -88,7 +88,7 @@ pub enum AlterError {
         name: String,
     },
     /// The value is missing.
-    #[error("{name} has no value; delete it to go back to its default")]
+    #[error("{name} has no value; delete it to restore its default")]
     Null {
         /// The setting.
         name: String,
@@ -122,14 +122,14 @@ pub enum AlterError {
         name: String,
     },
     /// It is set for all brokers, but differs from broker to broker.
-    #[error("{name} can only be set for one broker: name the broker's id")]
+    #[error("{name} can only be set for one broker: specify the broker id")]
     PerBroker {
         /// The setting.
         name: String,
     },
     /// It changes at run time only for a listener.
     #[error(
-        "{name} can change while the broker runs only for a listener: listener.name.<listener>.{name}"
+        "{name} can be changed dynamically only for a single listener: listener.name.<listener>.{name}"
     )]
     PerListener {
         /// The setting.

@@ -251,7 +251,8 @@ impl BrokerConfig {
         let cordoned = &self.cordoned_log_dirs;
         if cordoned.iter().any(|dir| dir == "*") {
             return require(cordoned.len() == 1, || {
-                "cordoned.log.dirs holds *, which stands for all, and other folders".to_owned()
+                "cordoned.log.dirs cannot combine * (all directories) with other directories"
+                    .to_owned()
             });
         }
 
@@ -262,7 +263,7 @@ impl BrokerConfig {
         };
         match cordoned.iter().find(|dir| !is_known(dir)) {
             Some(dir) => Err(Conflict::new(format!(
-                "cordoned.log.dirs holds {dir}, but log.dirs does not"
+                "cordoned.log.dirs contains {dir}, but log.dirs does not"
             ))),
             None => Ok(()),
         }
@@ -275,7 +276,7 @@ impl BrokerConfig {
             && class != RACK_AWARE_SELECTOR
         {
             return Err(Conflict::new(format!(
-                "replica.selector.class is {class}, but Klamm has only {RACK_AWARE_SELECTOR}"
+                "replica.selector.class is {class}, but Klamm supports only {RACK_AWARE_SELECTOR}"
             )));
         }
         Ok(())
@@ -319,9 +320,7 @@ fn check_authorizer(layers: &Layers) -> Result<(), Conflict> {
     let class =
         String::from_value(layers.value(table::known(Scope::Broker, "authorizer.class.name")));
     require(class.is_empty() || class == STANDARD_AUTHORIZER, || {
-        format!(
-            "authorizer.class.name is {class}, which Klamm does not have: it has {STANDARD_AUTHORIZER}"
-        )
+        format!("authorizer.class.name is {class}, but Klamm supports only {STANDARD_AUTHORIZER}")
     })
 }
 

@@ -219,7 +219,8 @@ impl Draft {
             }
             self.complete_single_node(listen)?;
         } else if let Some(text) = listen {
-            let reason = "the settings name the node's roles; set listeners there".to_owned();
+            let reason =
+                "the settings specify process.roles; set listeners there instead".to_owned();
             return Err(Problem::Listen {
                 text: text.to_owned(),
                 reason,

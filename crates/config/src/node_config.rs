@@ -297,7 +297,8 @@ impl NodeConfig {
             require(self.broker_listeners.is_empty(), || {
                 let name = &self.broker_listeners[0].name;
                 format!(
-                    "listeners holds {name}, but a controller that is no broker has only those of controller.listener.names"
+                    "listeners contains {name}, but a dedicated controller may have only the listeners in \
+                     controller.listener.names"
                 )
             })?;
         }
@@ -309,7 +310,8 @@ impl NodeConfig {
         require(
             advertised.all(|listener| listener.host.as_deref() != Some("0.0.0.0")),
             || {
-                "advertised.listeners cannot use 0.0.0.0, since nobody can connect to that: name an address that clients reach"
+                "advertised.listeners cannot use 0.0.0.0, because clients cannot connect to it: specify an address \
+                 that they can reach"
                 .to_owned()
             },
         )
@@ -321,7 +323,7 @@ impl NodeConfig {
             self.voters.is_empty() || self.voters.iter().any(|voter| voter.id == id),
             || {
                 format!(
-                    "controller.quorum.voters must hold this node, {id}, since process.roles holds controller"
+                    "controller.quorum.voters must contain this node, {id}, because process.roles includes controller"
                 )
             },
         )?;
@@ -334,7 +336,7 @@ impl NodeConfig {
                 self.controller_listeners
                     .iter()
                     .any(|listener| listener.name == *name),
-                || format!("controller.listener.names holds {name}, but listeners does not"),
+                || format!("controller.listener.names contains {name}, but listeners does not"),
             )?;
         }
         Ok(())
@@ -344,7 +346,8 @@ impl NodeConfig {
         let id = self.node_id;
         require(self.voters.iter().all(|voter| voter.id != id), || {
             format!(
-                "controller.quorum.voters must not hold this node, {id}, since process.roles does not hold controller"
+                "controller.quorum.voters must not contain this node, {id}, because process.roles does not include \
+                 controller"
             )
         })?;
 
@@ -357,7 +360,8 @@ impl NodeConfig {
         require(self.controller_listeners.is_empty(), || {
             let name = &self.controller_listeners[0].name;
             format!(
-                "listeners holds {name} of controller.listener.names, but this node is no controller"
+                "listeners contains the controller listener {name} (see controller.listener.names), but this node is \
+                 not a controller"
             )
         })
     }
@@ -370,8 +374,7 @@ impl NodeConfig {
             .collect();
         let names = || advertised.iter().copied().collect::<Vec<_>>().join(", ");
         require(!advertised.is_empty(), || {
-            "a broker needs a listener: all of listeners are in controller.listener.names"
-                .to_owned()
+            "a broker needs a listener that is not in controller.listener.names".to_owned()
         })?;
 
         let inter_broker = self.inter_broker_listener.as_str();
@@ -389,7 +392,7 @@ impl NodeConfig {
             .collect();
         require(advertised.is_subset(&listeners), || {
             format!(
-                "advertised.listeners holds {}, not all of which are in listeners",
+                "advertised.listeners contains {}, not all of which are in listeners",
                 names()
             )
         })
@@ -514,7 +517,7 @@ impl Protocols {
         for (index, listener) in listeners.iter().enumerate() {
             for other in &listeners[..index] {
                 require(other.name != listener.name, || {
-                    format!("{setting} holds {} twice", listener.name)
+                    format!("{setting} contains {} twice", listener.name)
                 })?;
                 require(
                     setting != "listeners" || !same_port(other, listener),
@@ -536,7 +539,7 @@ impl Protocols {
             .map_err(|error| Conflict::new(format!("{setting}: {error}")))?;
         let protocol = *self.0.get(&name).ok_or_else(|| {
             Conflict::new(format!(
-                "{setting} holds {name}, but listener.security.protocol.map does not say what it speaks"
+                "{setting} contains {name}, but listener.security.protocol.map defines no security protocol for it"
             ))
         })?;
         Ok(Listener {
@@ -574,7 +577,8 @@ impl Protocols {
         let name = name.to_uppercase();
         require(self.0.contains_key(&name), || {
             format!(
-                "inter.broker.listener.name is {name}, but listener.security.protocol.map does not say what it speaks"
+                "inter.broker.listener.name is {name}, but listener.security.protocol.map defines no security \
+                 protocol for it"
             )
         })?;
         Ok(name)
@@ -585,7 +589,7 @@ fn protocol_of(name: &str, setting: &str) -> Result<SecurityProtocol, Conflict> 
     SecurityProtocol::from_name(name).ok_or_else(|| {
         let names = "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL";
         Conflict::new(format!(
-            "{setting}: {name} is not a security protocol; they are {names}"
+            "{setting}: {name} is not a security protocol; expected one of {names}"
         ))
     })
 }

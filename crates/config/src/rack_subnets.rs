@@ -20,7 +20,8 @@ impl RackSubnets {
             });
             parsed.ok_or_else(|| {
                 Conflict::new(format!(
-                    "klamm.rack.subnets holds '{entry}'; write each entry as SUBNET=RACK, such as 10.0.1.0/24=zone-a"
+                    "klamm.rack.subnets contains '{entry}'; write each entry as SUBNET=RACK, such as \
+                     10.0.1.0/24=zone-a"
                 ))
             })
         };

@@ -105,7 +105,7 @@ mod tests {
             (
                 format!("{own},B://h:1"),
                 "SSL",
-                "does not say what it speaks",
+                "defines no security protocol for it",
             ),
             (format!("{own},A://h:9092"), "SSL", "the same port"),
             (own.replace("9092", "1"), "SSL", "must keep PLAINTEXT://"),

@@ -145,14 +145,14 @@ fn a_refusal_says_what_to_do() {
             "",
             "cordoned.log.dirs",
             "*",
-            "cordoned.log.dirs can only be set for one broker: name the broker's id",
+            "cordoned.log.dirs can only be set for one broker: specify the broker id",
         ),
         (
             "BROKER",
             "1",
             "ssl.keystore.type",
             "PEM",
-            "ssl.keystore.type can change while the broker runs only for a listener: \
+            "ssl.keystore.type can be changed dynamically only for a single listener: \
              listener.name.<listener>.ssl.keystore.type",
         ),
         (
@@ -231,7 +231,7 @@ fn a_refusal_says_what_to_do() {
             "1",
             "cordoned.log.dirs",
             "/no/such/dir",
-            "cordoned.log.dirs holds /no/such/dir, but log.dirs does not",
+            "cordoned.log.dirs contains /no/such/dir, but log.dirs does not",
         ),
         (
             "TOPIC",
@@ -452,7 +452,7 @@ fn replacing_deletes_the_rest() {
     .unwrap_err();
     assert_eq!(
         null.to_string(),
-        "segment.ms has no value; delete it to go back to its default"
+        "segment.ms has no value; delete it to restore its default"
     );
     let twice = [("segment.ms", Some("1")), ("segment.ms", Some("2"))];
     let twice = alter::replace(Resource::Topic(&defaults), &current, &twice).unwrap_err();

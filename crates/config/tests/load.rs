@@ -185,10 +185,10 @@ fn what_has_no_effect_is_told() {
     assert_eq!(
         texts,
         [
-            ":7: num.partitions is set again further on, and this value does not count",
+            ":7: num.partitions is set again later, which overrides this value",
             ":3: client.quota.callback.class has no effect: Klamm loads no Java classes",
             ":6: listener.name.a.num.partitions has no effect: set it for the node, without a listener's name",
-            ":1: num.io.threads has no effect: Klamm has nothing that it would tune",
+            ":1: num.io.threads has no effect: it does not apply to Klamm",
             ":5: zookeeper.session.timeout.ms no longer exists since Kafka 4.0 and has no effect",
         ]
     );
@@ -210,7 +210,7 @@ fn all_that_is_wrong_is_told_with_its_place() {
     );
     assert_eq!(
         refused("zookeeper.connect=z:2181"),
-        "f:1: zookeeper.connect is of a cluster with ZooKeeper; since Kafka 4.0 a node needs process.roles"
+        "f:1: zookeeper.connect is for ZooKeeper clusters; since Kafka 4.0 a node needs process.roles"
     );
 }
 
@@ -273,9 +273,9 @@ fn values_that_stand_elsewhere_are_filled_in_or_refused() {
     );
     assert_eq!(
         refused(&format!("{provider}log.dirs=/a,${{env:NO_SUCH}}\n")),
-        "f:3: log.dirs: ${env:NO_SUCH} has no value: the environment has no variable NO_SUCH"
+        "f:3: log.dirs: ${env:NO_SUCH} has no value: the environment variable NO_SUCH is not set"
     );
-    assert!(refused("log.dirs=${env:HOME}\n").contains("config.providers does not name env"));
+    assert!(refused("log.dirs=${env:HOME}\n").contains("config.providers does not list env"));
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn flags_that_are_wrong_are_told() {
         (
             Some("process.roles=broker"),
             Some("h:1"),
-            "--listen h:1: the settings name the node's roles; set listeners there",
+            "--listen h:1: the settings specify process.roles; set listeners there instead",
         ),
     ];
     for (set, listen, expected) in cases {
@@ -340,7 +340,7 @@ const CONFLICTS: &[(&str, &str)] = &[
     ),
     (
         "controller.quorum.voters=4@c4:9093",
-        "controller.quorum.voters must hold this node, 3, since process.roles holds controller",
+        "controller.quorum.voters must contain this node, 3, because process.roles includes controller",
     ),
     (
         "controller.quorum.voters=",
@@ -348,35 +348,37 @@ const CONFLICTS: &[(&str, &str)] = &[
     ),
     (
         "controller.listener.names=OTHER",
-        "listeners holds CONTROLLER, but listener.security.protocol.map does not say what it speaks",
+        "listeners contains CONTROLLER, but listener.security.protocol.map defines no security protocol for it",
     ),
     (
         "controller.listener.names=CONTROLLER,PLAINTEXT",
-        "a broker needs a listener: all of listeners are in controller.listener.names",
+        "a broker needs a listener that is not in controller.listener.names",
     ),
     (
         "controller.listener.names=CONTROLLER,OTHER",
-        "controller.listener.names holds OTHER, but listeners does not",
+        "controller.listener.names contains OTHER, but listeners does not",
     ),
     (
         "process.roles=broker",
-        "controller.quorum.voters must not hold this node, 3, since process.roles does not hold controller",
+        "controller.quorum.voters must not contain this node, 3, because process.roles does not include controller",
     ),
     (
         "process.roles=broker\ncontroller.quorum.voters=4@c:1",
-        "listeners holds CONTROLLER of controller.listener.names, but this node is no controller",
+        "listeners contains the controller listener CONTROLLER (see controller.listener.names), but this node \
+         is not a controller",
     ),
     (
         "process.roles=controller",
-        "listeners holds PLAINTEXT, but a controller that is no broker has only those of controller.listener.names",
+        "listeners contains PLAINTEXT, but a dedicated controller may have only the listeners in \
+         controller.listener.names",
     ),
     (
         "listeners=PLAINTEXT://:9092",
-        "controller.listener.names holds CONTROLLER, but listeners does not",
+        "controller.listener.names contains CONTROLLER, but listeners does not",
     ),
     (
         "listeners=CONTROLLER://:9093",
-        "a broker needs a listener: all of listeners are in controller.listener.names",
+        "a broker needs a listener that is not in controller.listener.names",
     ),
     (
         "listeners=PLAINTEXT:9092",
@@ -388,23 +390,26 @@ const CONFLICTS: &[(&str, &str)] = &[
     ),
     (
         "listeners=PLAINTEXT://:1,PLAINTEXT://:2,CONTROLLER://:3",
-        "listeners holds PLAINTEXT twice",
+        "listeners contains PLAINTEXT twice",
     ),
     (
         "listeners=X://:1,CONTROLLER://:3",
-        "listeners holds X, but listener.security.protocol.map does not say what it speaks",
+        "listeners contains X, but listener.security.protocol.map defines no security protocol for it",
     ),
     (
         "advertised.listeners=PLAINTEXT://0.0.0.0:9092",
-        "advertised.listeners cannot use 0.0.0.0, since nobody can connect to that: name an address that clients reach",
+        "advertised.listeners cannot use 0.0.0.0, because clients cannot connect to it: specify an address that \
+         they can reach",
     ),
     (
         "listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://:1",
-        "advertised.listeners cannot use 0.0.0.0, since nobody can connect to that: name an address that clients reach",
+        "advertised.listeners cannot use 0.0.0.0, because clients cannot connect to it: specify an address that \
+         they can reach",
     ),
     (
         "listener.security.protocol.map=PLAINTEXT:TLS",
-        "listener.security.protocol.map: TLS is not a security protocol; they are PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL",
+        "listener.security.protocol.map: TLS is not a security protocol; expected one of PLAINTEXT, SSL, \
+         SASL_PLAINTEXT, SASL_SSL",
     ),
     (
         "listener.security.protocol.map=PLAINTEXT",
@@ -412,7 +417,7 @@ const CONFLICTS: &[(&str, &str)] = &[
     ),
     (
         "inter.broker.listener.name=X",
-        "inter.broker.listener.name is X, but listener.security.protocol.map does not say what it speaks",
+        "inter.broker.listener.name is X, but listener.security.protocol.map defines no security protocol for it",
     ),
     (
         "inter.broker.listener.name=SSL",
@@ -425,16 +430,17 @@ const CONFLICTS: &[(&str, &str)] = &[
     (
         "listener.security.protocol.map=A:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
          advertised.listeners=PLAINTEXT://h:1,A://h:2",
-        "advertised.listeners holds A, PLAINTEXT, not all of which are in listeners",
+        "advertised.listeners contains A, PLAINTEXT, not all of which are in listeners",
     ),
     (
         "replica.selector.class=com.example.Nearest",
-        "replica.selector.class is com.example.Nearest, but Klamm has only org.apache.kafka.common.replica.RackAwareReplicaSelector",
+        "replica.selector.class is com.example.Nearest, but Klamm supports only \
+         org.apache.kafka.common.replica.RackAwareReplicaSelector",
     ),
     (
         "authorizer.class.name=org.example.Mine",
-        "authorizer.class.name is org.example.Mine, which Klamm does not have: \
-             it has org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "authorizer.class.name is org.example.Mine, but Klamm supports only \
+         org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     ),
     (
         "klamm.metrics.listener=9644",

@@ -45,7 +45,7 @@ pub enum Error {
     #[error("{0}")]
     Settings(String),
     /// The system gave no folder, port or thread.
-    #[error("no temporary folder, port or thread for the broker: {0}")]
+    #[error("cannot create a temporary directory, port or thread for the broker: {0}")]
     System(#[from] std::io::Error),
     /// A node failed.
     #[error("node {id}: {problem}")]

@@ -264,7 +264,7 @@ fn unfenced_brokers(observer: &Observer) -> usize {
 fn next_report(id: i32, reports: &mpsc::Receiver<Report>) -> Result<Option<Observer>, Error> {
     let report = reports
         .recv_timeout(PATIENCE)
-        .unwrap_or(Err("it does not answer".to_owned()));
+        .unwrap_or(Err("it does not respond".to_owned()));
     report.map_err(|problem| failure(id, problem))
 }
 

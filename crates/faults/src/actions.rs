@@ -43,7 +43,8 @@ pub(crate) fn run<T: Send, F: Future<Output = Result<T, Error>>>(
             let done = timeout(CHANGE_TIME_MAX, action(Admin::new(AdminConfig { client })));
             done.await.unwrap_or_else(|_| {
                 Err(Error::Failed(format!(
-                    "the cluster has not done it within {} seconds; most of its nodes have to be running",
+                    "the cluster did not complete the change within {} seconds; a majority of its nodes must be \
+                     running",
                     CHANGE_TIME_MAX.as_secs()
                 )))
             })
@@ -124,7 +125,8 @@ pub(crate) async fn move_leader(
     let replicas = led_by(leader, &state.replicas);
     let assignment = BTreeMap::from([(partition.clone(), Some(replicas))]);
     for (_, outcome) in admin.alter_partition_reassignments(&assignment).await? {
-        outcome.map_err(|refusal| Error::Failed(format!("{partition} cannot move: {refusal}")))?;
+        outcome
+            .map_err(|refusal| Error::Failed(format!("cannot reassign {partition}: {refusal}")))?;
     }
 
     // A stopped node has no metadata image, and is not waited for.
@@ -166,7 +168,7 @@ async fn elect(admin: &Admin, partition: &TopicPartition) -> Result<(), Error> {
 
     match outcomes.pop() {
         Some((_, Err(refusal))) if !PASSING.contains(&refusal.code) => Err(Error::Failed(format!(
-            "{partition} gets no new leader: {refusal}"
+            "cannot elect a new leader for {partition}: {refusal}"
         ))),
         _ => Ok(()),
     }

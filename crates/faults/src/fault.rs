@@ -132,20 +132,22 @@ impl Fault {
     /// Refuses a fault that no request could meet.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let problem = match (self.effect, self.request) {
-            _ if self.times == 0 => "times has to be at least 1".to_owned(),
-            (Effect::Error(ErrorCode::NONE), _) => "NONE is no error".to_owned(),
+            _ if self.times == 0 => "times must be at least 1".to_owned(),
+            (Effect::Error(ErrorCode::NONE), _) => "NONE is not an error".to_owned(),
             (Effect::Delay(delay), _) if delay > DELAY_MAX => {
-                format!("a delay is at most {} seconds", DELAY_MAX.as_secs())
+                format!("a delay must be at most {} seconds", DELAY_MAX.as_secs())
             }
-            (_, Some(api)) if !api.is_on_broker() => format!("clients send no {api} to a broker"),
+            (_, Some(api)) if !api.is_on_broker() => {
+                format!("clients do not send {api} to a broker")
+            }
             (_, Some(api @ (ApiKey::SaslHandshake | ApiKey::SaslAuthenticate))) => {
-                format!("{api} comes before the login, and faults hit only later requests")
+                format!("{api} is part of authentication, and faults apply only to later requests")
             }
             (Effect::Error(_), Some(api)) if !responses::can_fail(api) => {
                 format!("{api} cannot be given an error; it can be delayed, lost or disconnected")
             }
             (_, Some(api)) if self.topic.is_some() && !topics::are_named_by(api) => {
-                format!("a fault for {api} cannot name a topic; name a client id")
+                format!("a fault for {api} cannot be limited to a topic; use a client id instead")
             }
             _ => return Ok(()),
         };

@@ -23,10 +23,10 @@ pub struct Guard {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Foreign {
     /// A page that is not listed asks for a change.
-    #[error("Requests from this web page are refused")]
+    #[error("Requests from this origin are not allowed")]
     Origin,
     /// The host name is not known.
-    #[error("Requests under this host name are refused")]
+    #[error("Requests for this host name are not allowed")]
     Host,
 }
 

@@ -77,7 +77,7 @@ fn a_folder_is_gone_on_with() {
 fn the_console_moves_away_from_a_taken_port() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(1, folder.path(), free_port());
-    let line = wait_for_in_order(&cluster, "is taken", "the console is at http://");
+    let line = wait_for_in_order(&cluster, "is already in use", "the console is at http://");
     let mut browser = TcpStream::connect(line.rsplit('/').next().unwrap()).unwrap();
     browser
         .write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
@@ -193,7 +193,9 @@ fn a_throttle_does_not_outlive_its_move() {
     let stopped: Run = moving.output().unwrap().into();
     assert_eq!(stopped.code, 1, "{}", stopped.err);
     assert!(
-        stopped.err.contains("stopped before all was moved"),
+        stopped
+            .err
+            .contains("stopped before the reassignment finished"),
         "{}",
         stopped.err
     );

@@ -69,7 +69,7 @@ impl Assertions {
             // The check keeps a wrong path from sending a key or a password to the provider.
             Self::ReadyMade(file) => Some(file.text()?)
                 .filter(|text| is_jwt(text))
-                .ok_or_else(|| file.error("it holds no signed JSON Web Token")),
+                .ok_or_else(|| file.error("it contains no signed JSON Web Token")),
         }
     }
 }
@@ -77,13 +77,16 @@ impl Assertions {
 impl Signer {
     fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
         let key = NamedFile::of(settings, KEY_FILE).ok_or_else(|| {
-            SettingError::new(KEY_FILE, format!("an assertion needs it, or {FILE}"))
+            SettingError::new(
+                KEY_FILE,
+                format!("an assertion requires this setting or {FILE}"),
+            )
         })?;
         let name = settings.get(ALGORITHM).unwrap_or("RS256");
         let algorithm = [Algorithm::Rs256, Algorithm::Es256]
             .into_iter()
             .find(|algorithm| algorithm.name().eq_ignore_ascii_case(name))
-            .ok_or_else(|| SettingError::new(ALGORITHM, "write RS256 or ES256"))?;
+            .ok_or_else(|| SettingError::new(ALGORITHM, "must be RS256 or ES256"))?;
 
         let has_id = settings
             .get(HAS_ID)
@@ -96,7 +99,7 @@ impl Signer {
         let seconds = |name: &'static str, default: i64, max: i64| {
             Some(settings.number(name, default)?)
                 .filter(|seconds| (0..=max).contains(seconds))
-                .ok_or_else(|| SettingError::new(name, format!("write a number from 0 to {max}")))
+                .ok_or_else(|| SettingError::new(name, format!("must be a number from 0 to {max}")))
         };
 
         Ok(Self {
@@ -107,7 +110,7 @@ impl Signer {
             claims: claims.collect(),
             valid_before_seconds: seconds(VALID_BEFORE, 60, 3600)?,
             valid_after_seconds: seconds(VALID_AFTER, 300, 86_400)?,
-            has_id: has_id.map_err(|_| SettingError::new(HAS_ID, "write true or false"))?,
+            has_id: has_id.map_err(|_| SettingError::new(HAS_ID, "must be true or false"))?,
         })
     }
 
@@ -206,7 +209,7 @@ fn random_uuid() -> Result<String, SettingError> {
     let mut bytes = [0_u8; 16];
     SystemRandom::new()
         .fill(&mut bytes)
-        .map_err(|_| SettingError::new(HAS_ID, "the system gives no random numbers"))?;
+        .map_err(|_| SettingError::new(HAS_ID, "the system's random number generator failed"))?;
 
     // The version and the variant (RFC 9562).
     bytes[6] = 0x40 | (bytes[6] & 0x0f);

@@ -49,7 +49,7 @@ pub fn link_security(settings: &SecuritySettings) -> Result<LinkSecurity, Settin
         _ => {
             return Err(SettingError::new(
                 NAME,
-                "write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
+                "must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
             ));
         }
     };
@@ -72,7 +72,10 @@ pub fn login_module(settings: &SecuritySettings) -> Result<LoginModule, SettingE
     let modules = jaas::parse(settings.get(JAAS).unwrap_or_default());
     let mut modules = modules.map_err(|error| SettingError::new(JAAS, error))?;
     if modules.len() > 1 {
-        return Err(SettingError::new(JAAS, "write exactly one login module"));
+        return Err(SettingError::new(
+            JAAS,
+            "must contain exactly one login module",
+        ));
     }
     Ok(modules.pop().unwrap_or_default())
 }

@@ -63,7 +63,7 @@ impl Authenticator for Password {
         Box::pin(async {
             let random = generate::<[u8; 16]>(&SystemRandom::new());
             let random = random.map_err(|_| {
-                LoginError::Unavailable("the system gave no random bytes".to_owned())
+                LoginError::Unavailable("the system's random number generator failed".to_owned())
             })?;
             let nonce = format!("{:032x}", u128::from_ne_bytes(random.expose()));
 

@@ -37,12 +37,12 @@ pub fn built_in_class<'s>(
 fn advice(name: &str, mechanism: Option<&str>) -> &'static str {
     match (name, mechanism) {
         ("principal.builder.class", _) => {
-            "without it clients get other principals, and DENY ACLs for the old ones stop matching; first make \
-             ssl.principal.mapping.rules give the same names, or rewrite the ACLs"
+            "without it clients get different principals, and DENY ACLs for the old ones stop matching; first make \
+             ssl.principal.mapping.rules produce the same names, or rewrite the ACLs"
         }
         ("ssl.engine.factory.class", _) => {
-            "first put its key, its trusted authorities and its checks into ssl.keystore.location, \
-             ssl.truststore.location and ssl.client.auth"
+            "first put its key, its trusted CAs and its checks into ssl.keystore.location, ssl.truststore.location \
+             and ssl.client.auth"
         }
         ("sasl.login.callback.handler.class", _) => {
             "first put the credentials that it supplies into sasl.jaas.config"

@@ -129,7 +129,7 @@ fn translate_option(
         Some(_) if name == "username.claim" && value.trim().starts_with('[') => {
             return Err(refused(
                 name,
-                "is a path, and Klamm takes a user's name only from a claim at the top",
+                "is a path, but Klamm reads the user name only from a top-level claim",
             ));
         }
         Some((_, setting)) if name.ends_with(".seconds") => {
@@ -149,7 +149,8 @@ fn translate_option(
         None => {
             return Err(refused(
                 name,
-                "has no counterpart in Klamm, which would accept other tokens or name other users than Strimzi",
+                "has no equivalent in Klamm, so Klamm would accept different tokens or derive different user names \
+                 than Strimzi",
             ));
         }
     }

@@ -79,7 +79,7 @@ impl Tokens {
             None if unsecured.is_empty() => {
                 return Err(SettingError::new(
                     URL,
-                    "OAUTHBEARER needs it to fetch tokens",
+                    "required for OAUTHBEARER to fetch tokens",
                 ));
             }
             None => Source::Unsecured(
@@ -133,7 +133,7 @@ impl Grant {
             match self.fetch().await {
                 Ok(token) => *current = token,
                 Err(error) if now_ms() < current.expires_ms => {
-                    tracing::warn!("{error}; keeping the present token")
+                    tracing::warn!("{error}; keeping the current token")
                 }
                 Err(error) => return Err(error),
             }
@@ -150,7 +150,7 @@ impl Grant {
             .as_str()
             .or(answer["id_token"].as_str());
         let text = text.ok_or_else(|| {
-            LoginError::Refused(format!("{URL} answered without an access_token"))
+            LoginError::Refused(format!("the response from {URL} has no access_token"))
         })?;
 
         let stated_ms = answer["expires_in"]

@@ -74,7 +74,7 @@ impl TokenRequest {
 
         if has_key {
             tracing::warn!(
-                "the client's secret is sent and no assertion, because {} is not set",
+                "sending the client secret instead of an assertion, because {} is not set",
                 assertion::ISSUER
             );
         }
@@ -135,8 +135,9 @@ impl Proof {
         secret: Option<&str>,
     ) -> Result<Self, SettingError> {
         let credential = |name, value: Option<&str>| {
-            let value = value
-                .ok_or_else(|| SettingError::new(name, "the client credentials grant needs it"))?;
+            let value = value.ok_or_else(|| {
+                SettingError::new(name, "required for the client credentials grant")
+            })?;
             Ok::<String, SettingError>(if settings.is_true("sasl.oauthbearer.header.urlencode") {
                 form_urlencoded::byte_serialize(value.as_bytes()).collect()
             } else {

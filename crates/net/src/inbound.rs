@@ -20,11 +20,11 @@ const PREFIX_BYTES: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The prefix is negative.
-    #[error("a frame announces {0} bytes")]
+    #[error("invalid frame size: {0} bytes")]
     NegativeSize(i32),
     /// The prefix exceeds the bound given to [`Inbound::new`].
     #[error(
-        "a frame announces {size} bytes, more than the {max} allowed (socket.request.max.bytes){}",
+        "frame size of {size} bytes exceeds the limit of {max} (socket.request.max.bytes){}",
         other_protocol(*size)
     )]
     TooLarge {

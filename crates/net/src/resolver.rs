@@ -146,7 +146,7 @@ impl Resolver {
             _ => Err(not_found(
                 host,
                 io::ErrorKind::Other,
-                &"too many names are being looked up",
+                &"too many DNS lookups are in progress",
             )),
         }
     }
@@ -162,15 +162,16 @@ impl Resolver {
                 .answered_at
                 .is_some_and(|at| at.elapsed() < self.limits.remembered);
             let last = name.trouble.clone().filter(|_| is_recent);
-            last.or(
-                unanswered.map(|waited| format!("has had no answer for {} ms", waited.as_millis()))
-            )
+            last.or(unanswered
+                .map(|waited| format!("has had no response for {} ms", waited.as_millis())))
         };
 
         let names = self.names();
         names
             .iter()
-            .filter_map(|(host, name)| Some(format!("the look-up of {host} {}", trouble_of(name)?)))
+            .filter_map(|(host, name)| {
+                Some(format!("the DNS lookup of {host} {}", trouble_of(name)?))
+            })
             .collect()
     }
 
@@ -284,7 +285,7 @@ impl Resolver {
         drop(names);
 
         if !was_troubled && let Some(trouble) = trouble {
-            tracing::warn!("the look-up of {host} {trouble}; check the name servers");
+            tracing::warn!("the DNS lookup of {host} {trouble}; check the name servers");
         }
     }
 
@@ -331,7 +332,7 @@ fn ask_the_system(host: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 fn not_found(host: &str, kind: io::ErrorKind, reason: &dyn std::fmt::Display) -> io::Error {
-    io::Error::new(kind, format!("the look-up of {host} failed: {reason}"))
+    io::Error::new(kind, format!("the DNS lookup of {host} failed: {reason}"))
 }
 
 #[cfg(test)]
@@ -453,10 +454,15 @@ mod tests {
             reported.push(fixture.resolver.troubles().concat());
         }
         let kept =
-            "the look-up of node.test failed (timed out), so its last address 127.0.0.2 is kept";
+            "the DNS lookup of node.test failed (timed out), so its last address 127.0.0.2 is kept";
         assert_eq!(
             reported,
-            ["the look-up of node.test failed (timed out)", "", kept, ""]
+            [
+                "the DNS lookup of node.test failed (timed out)",
+                "",
+                kept,
+                ""
+            ]
         );
     }
 
@@ -485,7 +491,7 @@ mod tests {
         fixture.answer(HOST, Err(io::ErrorKind::NotFound)).await;
         assert_eq!(
             fixture.ask(HOST).unwrap(),
-            "the look-up of node.test failed: entity not found"
+            "the DNS lookup of node.test failed: entity not found"
         );
     }
 
@@ -502,7 +508,7 @@ mod tests {
                 fixture
                     .ask("other")
                     .unwrap()
-                    .ends_with("too many names are being looked up")
+                    .ends_with("too many DNS lookups are in progress")
             );
             fixture.answer(host, Ok("127.0.0.2")).await;
         }

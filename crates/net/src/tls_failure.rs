@@ -33,7 +33,7 @@ impl fmt::Display for TlsFailure {
             Error::NoCertificatesPresented => {
                 write!(
                     f,
-                    "{peer} showed no certificate, and {own} requires one; {KEPT_BACK}"
+                    "{peer} presented no certificate, but {own} requires one; {KEPT_BACK}"
                 )
             }
             Error::AlertReceived(AlertDescription::CertificateRequired) => {
@@ -43,10 +43,7 @@ impl fmt::Display for TlsFailure {
                 )
             }
             Error::AlertReceived(AlertDescription::CloseNotify) => {
-                write!(
-                    f,
-                    "{peer} closed the connection before the handshake had ended"
-                )
+                write!(f, "{peer} closed the connection during the TLS handshake")
             }
             Error::AlertReceived(alert) => match certificate_alert(*alert) {
                 Some(reason) => write!(f, "{peer} refused {own}'s certificate: {reason}"),
@@ -68,7 +65,7 @@ impl fmt::Display for TlsFailure {
 }
 
 const KEPT_BACK: &str =
-    "a client also keeps back one whose issuer or kind of key is not accepted here";
+    "a client also withholds its certificate if the issuer or key type is not accepted here";
 const COMPARE: &str = "compare ssl.enabled.protocols and ssl.cipher.suites of both sides";
 
 /// Why a certificate is refused, as a sentence about it.
@@ -83,7 +80,7 @@ pub(crate) fn refusal(reason: impl fmt::Display) -> CertificateError {
 pub(crate) fn fault(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => {
-            "no authority in the trust store has signed it; check ssl.truststore.location"
+            "it is not signed by any CA in the trust store; check ssl.truststore.location"
                 .to_owned()
         }
         CertificateError::BadSignature => "the handshake is not signed by its key".to_owned(),
@@ -106,7 +103,7 @@ fn certificate_alert(alert: AlertDescription) -> Option<&'static str> {
         }
         AlertDescription::CertificateExpired => "it has expired or is not valid yet",
         AlertDescription::CertificateRevoked => "it is revoked",
-        AlertDescription::UnsupportedCertificate => "it is not made for this use",
+        AlertDescription::UnsupportedCertificate => "its type or key usage is not supported",
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
             "check its issuer, its dates, its uses and its host names with `klamm cert check`"
         }

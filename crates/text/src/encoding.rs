@@ -89,7 +89,7 @@ impl<R: Read> TextReader<R> {
             return if self.rest.is_empty() {
                 Ok(false)
             } else {
-                Err(broken("it ends within a character"))
+                Err(broken("it ends in the middle of a character"))
             };
         }
 
@@ -102,7 +102,8 @@ impl<R: Read> TextReader<R> {
         units.pop_if(|last| (0xd800..0xdc00).contains(last));
         self.rest.drain(..units.len() * 2);
 
-        let text = String::from_utf16(&units).map_err(|_| broken("it holds half a character"))?;
+        let text =
+            String::from_utf16(&units).map_err(|_| broken("it contains an unpaired surrogate"))?;
         self.decoded = text.into_bytes();
         self.taken = 0;
         Ok(true)
@@ -147,7 +148,7 @@ fn read_some(reader: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
 }
 
 fn broken(what: &str) -> io::Error {
-    let text = format!("it begins with the mark of UTF-16, but {what}; save it as UTF-8");
+    let text = format!("it begins with a UTF-16 byte order mark, but {what}; save it as UTF-8");
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 

@@ -119,7 +119,9 @@ impl Providers {
     ) -> Result<String, String> {
         let name = variable.provider;
         let provider = self.by_name.get(name).ok_or_else(|| {
-            format!("config.providers does not name {name}, and config.providers.{name}.class not its class")
+            format!(
+                "config.providers does not list {name}; add it, and set config.providers.{name}.class"
+            )
         })?;
         if let Some(answer) = others(&provider.class, variable) {
             return answer;
@@ -142,9 +144,7 @@ impl Provider {
     fn variable_of_environment(&self, variable: &Variable<'_>) -> Result<String, String> {
         let Variable { path, key, .. } = variable;
         if !path.is_empty() {
-            return Err(
-                "a variable of the environment has no path: write ${provider:NAME}".to_owned(),
-            );
+            return Err("an environment variable has no path: write ${provider:NAME}".to_owned());
         }
 
         if let Some(pattern) = &self.pattern {
@@ -161,7 +161,7 @@ impl Provider {
             }
         }
 
-        env::var(key).map_err(|_| format!("the environment has no variable {key}"))
+        env::var(key).map_err(|_| format!("the environment variable {key} is not set"))
     }
 
     fn property_of_file(&self, variable: &Variable<'_>) -> Result<String, String> {
@@ -183,7 +183,10 @@ impl Provider {
     fn file_of_directory(&self, variable: &Variable<'_>) -> Result<String, String> {
         let path = self.allowed_path(variable.path)?.join(variable.key);
         if variable.key.contains('/') || !path.is_file() {
-            return Err(format!("{} is not a file of that folder", path.display()));
+            return Err(format!(
+                "{} is not a file in that directory",
+                path.display()
+            ));
         }
         encoding::read_file(&path).map_err(|error| format!("{}: {error}", path.display()))
     }
@@ -203,7 +206,7 @@ impl Provider {
         if allowed.split(',').any(|folder| holds(folder.trim())) {
             Ok(real)
         } else {
-            Err(format!("allowed.paths ({allowed}) does not hold {path}"))
+            Err(format!("allowed.paths ({allowed}) does not include {path}"))
         }
     }
 }
@@ -323,16 +326,16 @@ mod tests {
         settings[0].1 = "env,file,directory,vault";
         let providers = providers(&settings);
         let table = [
-            ("${other:X}", "does not name other"),
+            ("${other:X}", "does not list other"),
             ("${vault:X}", "config.providers.vault.class is ''"),
-            ("${env:CARGO_NO_SUCH}", "no variable CARGO_NO_SUCH"),
+            ("${env:CARGO_NO_SUCH}", "CARGO_NO_SUCH is not set"),
             ("${env:PATH}", "does not allow PATH"),
             ("${env:a:b}", "no path"),
             ("${file:x}", "needs a path"),
-            ("${file:/etc/passwd:x}", "does not hold /etc/passwd"),
+            ("${file:/etc/passwd:x}", "does not include /etc/passwd"),
             (
                 "${directory:/etc:../etc/passwd}",
-                "not a file of that folder",
+                "not a file in that directory",
             ),
         ];
         for (value, part) in table {

@@ -56,7 +56,7 @@ def refusal_by_klamm(klamm: Path, chain: Chain, folder: Path) -> str | None:
         return None
     if ended.returncode == 1 and ended.stdout.startswith("chain.pem: refused: "):
         return ended.stdout.removeprefix("chain.pem: refused: ").strip()
-    if ended.returncode == 1 and "is not signed by the trusted authority of that name" in ended.stderr:
+    if ended.returncode == 1 and "is not signed by the trusted CA of that name" in ended.stderr:
         return ended.stderr.strip()
     sys.exit(f"klamm gave no verdict in {folder}: {ended}")
 

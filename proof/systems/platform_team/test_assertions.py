@@ -168,7 +168,7 @@ class Assertions(Case):
             ({KEY: "missing"}, "missing: No such file"),
             ({KEY: "empty"}, "no private key"),
             ({KEY: "public.pem"}, "no private key"),
-            ({KEY: "ec.pem"}, "does not fit the algorithm"),
+            ({KEY: "ec.pem"}, "does not match the algorithm"),
             ({KEY: "aes.pem", PASSPHRASE: "other"}, "passphrase is missing or wrong"),
             ({KEY: "locked.pem"}, "passphrase is missing or wrong"),
             ({TEMPLATE: "wide.json"}, "not UTF-8"),

@@ -158,7 +158,7 @@ class Listeners(Case):
             (self.with_added("SSL") | {"listener.name.new.ssl.keystore.location": "none"}, "listener NEW"),
             ({"ssl.cipher.suites": "NONE"}, "ssl.cipher.suites"),
             ({"ssl.enabled.protocols": "TLSv1.3"}, "could not reach the controllers"),
-            ({"ssl.keystore.location": "certs/alice.pem"}, "only for a listener"),
+            ({"ssl.keystore.location": "certs/alice.pem"}, "only for a single listener"),
         ]:
             self.assertIn(reason, self.change(settings, 1))
 

@@ -86,10 +86,10 @@ impl fmt::Display for Note {
             Self::NotForListeners => {
                 "has no effect: set it for the node, without a listener's name"
             }
-            Self::Moot => "has no effect: Klamm has nothing that it would tune",
+            Self::Moot => "has no effect: it does not apply to Klamm",
             Self::OfPlugin => "is for a plugin and has no effect",
             Self::Removed => "no longer exists since Kafka 4.0 and has no effect",
-            Self::Overridden => "is set again further on, and this value does not count",
+            Self::Overridden => "is set again later, which overrides this value",
             Self::Unknown => "is not a setting of Kafka or Klamm and has no effect",
             Self::Near(nearest) => {
                 return write!(f, "{}{}", Self::Unknown, did_you_mean(Some(nearest)));
@@ -101,10 +101,11 @@ impl fmt::Display for Note {
                 "has no effect: write the listener's name in lower case here"
             }
             Self::PolicyClass => {
-                "has no effect, since Klamm runs no Java class: write its checks as rules, see `klamm manual topic-rules`"
+                "has no effect, since Klamm runs no Java classes: write its checks as topic rules, see `klamm manual \
+                 topic-rules`"
             }
             Self::Misread => {
-                "holds UTF-8, which is read as ISO 8859-1, as Kafka reads it: write \\u00fc for ü"
+                "contains UTF-8, but is read as ISO 8859-1, as in Kafka: write \\u00fc for ü"
             }
         })
     }
@@ -181,7 +182,7 @@ pub enum Problem {
     Conflict(#[from] Conflict),
     /// A file for a cluster that ZooKeeper coordinates.
     #[error(
-        "{origin}: zookeeper.connect is of a cluster with ZooKeeper; since Kafka 4.0 a node needs process.roles"
+        "{origin}: zookeeper.connect is for ZooKeeper clusters; since Kafka 4.0 a node needs process.roles"
     )]
     ZooKeeper {
         /// Where it was set.

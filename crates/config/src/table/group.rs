@@ -6,7 +6,7 @@ settings! { pub(super) GROUP:
     int "consumer.session.timeout.ms" = "45000", at_least(1), per_resource, done, broker("group.consumer.session.timeout.ms"):
         "A consumer without a heartbeat for this long leaves the group.";
     int "consumer.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.consumer.heartbeat.interval.ms"):
-        "Heartbeat interval that consumers are told.";
+        "Heartbeat interval sent to consumers.";
     int "consumer.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.consumer.assignment.interval.ms"):
         "Shortest time between two assignments.";
     boolean "consumer.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.consumer.assignor.offload.enable"), internal():
@@ -14,19 +14,19 @@ settings! { pub(super) GROUP:
     int "share.session.timeout.ms" = "45000", at_least(1), per_resource, done, broker("group.share.session.timeout.ms"):
         "A share consumer without a heartbeat for this long leaves the group.";
     int "share.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.share.heartbeat.interval.ms"):
-        "Heartbeat interval that share consumers are told.";
+        "Heartbeat interval sent to share consumers.";
     int "share.record.lock.duration.ms" = "30000", at_least(1000), per_resource, done, broker("group.share.record.lock.duration.ms"):
         "How long a share consumer holds a record before it is delivered again.";
     int "share.delivery.count.limit" = "5", at_least(2), per_resource, done, broker("group.share.delivery.count.limit"):
-        "How often a record is delivered before it is given up.";
+        "Maximum number of delivery attempts for a record.";
     int "share.partition.max.record.locks" = "2000", at_least(100), per_resource, done, broker("group.share.partition.max.record.locks"):
-        "Most records of a partition in the hands of the group.";
+        "Maximum number of in-flight records per partition for the group.";
     string "share.auto.offset.reset" = "latest", offset_reset, per_resource, done:
         "Where a share group begins: `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration ago.";
     string "share.isolation.level" = "read_uncommitted", one_of("read_committed", "read_uncommitted"), per_resource, done:
         "Whether a share group sees records of open transactions.";
     boolean "share.renew.acknowledge.enable" = "true", any, per_resource, done:
-        "Let share consumers prolong the time they hold a record.";
+        "Let share consumers renew their record locks.";
     int "share.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.share.assignment.interval.ms"):
         "Shortest time between two assignments.";
     boolean "share.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.share.assignor.offload.enable"), internal():
@@ -34,9 +34,9 @@ settings! { pub(super) GROUP:
     int "streams.session.timeout.ms" = "45000", at_least(1), per_resource, done, broker("group.streams.session.timeout.ms"):
         "A streams client without a heartbeat for this long leaves the group.";
     int "streams.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.streams.heartbeat.interval.ms"):
-        "Heartbeat interval that streams clients are told.";
+        "Heartbeat interval sent to streams clients.";
     int "streams.num.standby.replicas" = "0", at_least(0), per_resource, done, broker("group.streams.num.standby.replicas"):
-        "Standby copies of each stateful task.";
+        "Standby replicas of each stateful task.";
     int "streams.initial.rebalance.delay.ms" = "3000", at_least(0), per_resource, done, broker("group.streams.initial.rebalance.delay.ms"):
         "How long the group waits for more members before its first rebalance.";
     int "streams.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.streams.assignment.interval.ms"):
@@ -48,17 +48,17 @@ settings! { pub(super) GROUP:
     int "streams.num.warmup.replicas" = "2", at_least(0), per_resource, moot, broker("group.streams.num.warmup.replicas"), internal():
         "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
     list "streams.rack.aware.assignment.tags" = "", any, per_resource, done, broker("group.streams.rack.aware.assignment.tags"):
-        "Client tags over which standby copies are spread.";
+        "Client tags over which standby replicas are spread.";
     long "streams.acceptable.recovery.lag" = "10000", at_least(0), per_resource, done, broker("group.streams.acceptable.recovery.lag"), internal():
         "Lag in records up to which a client may take over a stateful task.";
     string "streams.assignor.name" = null, any, per_resource, done, broker("group.streams.assignors"):
         "Task assignor of the group, one of `group.streams.assignors`.";
     string "errors.deadletterqueue.topic.name" = "", any, per_resource, done:
-        "Topic for records that a share group gives up; empty drops them.";
+        "Dead-letter topic for records that a share group cannot process; if empty, they are dropped.";
     boolean "errors.deadletterqueue.copy.record.enable" = "false", any, per_resource, done:
         "Write the whole record to the dead-letter topic, not only where it came from.";
     boolean "klamm.share.dead.letters.lossless" = "false", any, per_resource, done, when_set():
-        "Dead letters keep their record's key, value and headers, and a record waits until its dead letter is written.";
+        "Dead-letter records keep the original key, value and headers, and a record stays unfinished until its dead-letter record is written.";
     long "klamm.share.retry.backoff.ms" = "0", between(0, 86_400_000), per_resource, done, when_set():
         "How long a released or expired record waits before its second delivery; each further wait is twice as long. 0 is no wait.";
     long "klamm.share.retry.backoff.max.ms" = "900000", between(1, 604_800_000), per_resource, done, when_set():
@@ -66,7 +66,7 @@ settings! { pub(super) GROUP:
     int "klamm.share.retry.backoff.jitter.percent" = "0", between(0, 100), per_resource, done, when_set():
         "Shortens each record's wait by up to this share, so that records that failed together do not come back together.";
     int "klamm.streams.session.timeout.ms" = "0", at_least(0), per_resource, done, when_set():
-        "Overrides `streams.session.timeout.ms` without the broker's bounds, for a quick fail-over. At least 1 s counts; 0 is off.";
+        "Overrides `streams.session.timeout.ms` without the broker's bounds, for a quick fail-over. The effective minimum is 1 s; 0 disables it.";
 }
 
 settings! { pub(super) CLIENT_METRICS:

@@ -10,7 +10,7 @@ settings! { pub(super) CLASSIC_GROUPS:
     int "group.coordinator.background.threads" = "2", at_least(1), read_only, moot:
         "Kafka's threads for regular expressions and assignments.";
     int "group.coordinator.append.linger.ms" = "-1", at_least(-1), read_only, moot:
-        "Kafka's wait to gather records; Klamm appends them at once.";
+        "Kafka's linger time for batching records; Klamm appends them at once.";
     int "offsets.commit.timeout.ms" = "5000", at_least(1), read_only, done:
         "How long a commit waits for its replicas.";
     int "offsets.load.buffer.size" = "5242880", at_least(1), read_only, moot:
@@ -30,7 +30,7 @@ settings! { pub(super) CLASSIC_GROUPS:
     int "offsets.retention.minutes" = "10080", at_least(1), read_only, done:
         "Committed offsets are dropped this long after their group became empty.";
     long "offsets.retention.check.interval.ms" = "600000", at_least(1), read_only, done:
-        "How often offsets are looked through for old ones.";
+        "How often to check for expired offsets.";
     int "group.min.session.timeout.ms" = "6000", any, read_only, done:
         "Shortest session timeout that a member of a classic group may ask for.";
     int "group.max.session.timeout.ms" = "1800000", any, read_only, done:
@@ -38,7 +38,7 @@ settings! { pub(super) CLASSIC_GROUPS:
     int "group.initial.rebalance.delay.ms" = "3000", any, read_only, done:
         "How long a new classic group waits for more members before its first rebalance.";
     int "group.max.size" = "2147483647", at_least(1), read_only, done:
-        "Most members of a classic group.";
+        "Maximum number of members of a classic group.";
 }
 
 settings! { pub(super) CONSUMER_GROUPS:
@@ -49,23 +49,23 @@ settings! { pub(super) CONSUMER_GROUPS:
     int "group.consumer.max.session.timeout.ms" = "60000", at_least(1), read_only, done:
         "Longest `consumer.session.timeout.ms` of a group.";
     int "group.consumer.heartbeat.interval.ms" = "5000", at_least(1), read_only, done:
-        "Heartbeat interval that consumers are told.";
+        "Heartbeat interval sent to consumers.";
     int "group.consumer.min.heartbeat.interval.ms" = "5000", at_least(1), read_only, done:
         "Shortest `consumer.heartbeat.interval.ms` of a group.";
     int "group.consumer.max.heartbeat.interval.ms" = "15000", at_least(1), read_only, done:
         "Longest `consumer.heartbeat.interval.ms` of a group.";
     int "group.consumer.max.size" = "2147483647", at_least(1), read_only, done:
-        "Most members of a consumer group.";
+        "Maximum number of members of a consumer group.";
     list "group.consumer.assignors" = "uniform,range", not_empty, read_only, done:
         "Assignors for consumer groups; the first is the default.";
     string "group.consumer.migration.policy" = "bidirectional", one_of_any_case("DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"), read_only, done:
-        "Which conversions between classic and consumer groups are allowed while members are there.";
+        "Which conversions between classic and consumer groups are allowed while the group has members.";
     int "group.consumer.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
         "Shortest time between two assignments of a consumer group.";
     int "group.consumer.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
-        "Least `consumer.assignment.interval.ms` of a group.";
+        "Minimum `consumer.assignment.interval.ms` of a group.";
     int "group.consumer.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
-        "Greatest `consumer.assignment.interval.ms` of a group.";
+        "Maximum `consumer.assignment.interval.ms` of a group.";
     boolean "group.consumer.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
         "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "group.consumer.regex.refresh.interval.ms" = "600000", at_least(10_000), read_only, done, internal():

@@ -26,7 +26,7 @@ settings! { pub(super) QUORUM:
     list "controller.listener.names" = required, not_empty, read_only, done:
         "Names of the listeners that controllers use; clients do not connect to them.";
     string "sasl.mechanism.controller.protocol" = "GSSAPI", any, read_only, done:
-        "SASL mechanism spoken to controllers.";
+        "SASL mechanism for connections to controllers.";
     long "controller.performance.sample.period.ms" = "60000", at_least(100), read_only, moot, internal():
         "Time between log lines on the controller's event times.";
     long "controller.performance.always.log.threshold.ms" = "2000", at_least(0), read_only, moot, internal():
@@ -44,23 +44,23 @@ settings! { pub(super) QUORUM:
     int "controller.quorum.election.backoff.max.ms" = "1000", at_least(0), read_only, done:
         "Longest random wait before another election, so that candidates do not collide forever.";
     int "controller.quorum.append.linger.ms" = "25", at_least(0), read_only, moot:
-        "Kafka's wait to gather records; Klamm appends them at once.";
+        "Kafka's linger time for batching records; Klamm appends them at once.";
     int "controller.quorum.request.timeout.ms" = "2000", at_least(0), read_only, done:
-        "How long a request to the quorum waits for its answer.";
+        "How long a request to the quorum waits for a response.";
     int "controller.quorum.retry.backoff.ms" = "20", at_least(0), read_only, done:
         "Wait before a failed request to the quorum is sent again.";
     boolean "controller.quorum.auto.join.enable" = "false", any, read_only, done:
         "A controller that is not a voter adds itself to the quorum.";
     int "controller.quorum.fetch.snapshot.max.bytes" = "1048576", at_least(1), read_only, done:
-        "Most bytes of a metadata snapshot in one FetchSnapshot answer.";
+        "Maximum bytes of a metadata snapshot in one FetchSnapshot response.";
     int "controller.quorum.fetch.max.bytes" = "1048576", at_least(1), read_only, done:
-        "Most bytes of the metadata log in one Fetch answer; one batch is sent even when it is larger.";
+        "Maximum bytes of the metadata log in one Fetch response; one batch is sent even when it is larger.";
     long "metadata.log.max.record.bytes.between.snapshots" = "20971520", at_least(1), read_only, done:
         "A metadata snapshot is written after this many bytes of new records.";
     long "metadata.log.max.snapshot.interval.ms" = "3600000", at_least(0), read_only, done:
         "A metadata snapshot is written at least this often while there are new records; 0 turns that off.";
     string "metadata.log.dir" = null, any, read_only, done:
-        "Folder of the metadata log; without it, the first of `log.dirs`.";
+        "Directory of the metadata log; without it, the first of `log.dirs`.";
     int "metadata.log.segment.bytes" = "1073741824", at_least(8_388_608), read_only, done:
         "Size at which a segment of the metadata log is closed.";
     long "metadata.log.segment.ms" = "604800000", any, read_only, done:

@@ -6,9 +6,9 @@ settings! { pub(super) TOPICS:
     boolean "delete.topic.enable" = "true", any, read_only, done:
         "Allow topics to be deleted.";
     int "default.replication.factor" = "1", any, read_only, done:
-        "Replicas of a topic that does not say how many it wants.";
+        "Default replication factor of new topics.";
     int "num.partitions" = "1", at_least(1), read_only, done:
-        "Partitions of a topic that does not say how many it wants.";
+        "Default number of partitions of new topics.";
     boolean "auto.create.topics.enable" = "true", any, read_only, done:
         "Create a topic when a client asks for one that does not exist.";
     class "create.topic.policy.class.name" = null, any, read_only, java:
@@ -27,11 +27,11 @@ settings! { pub(super) LOG:
     int "compression.zstd.level" = "3", between(-131_072, 22), cluster_wide, done:
         "Level used when recompressing with zstd.";
     list "log.dir" = "/tmp/kafka-logs", not_empty, read_only, done:
-        "Folder for data, used when `log.dirs` is not set.";
+        "Log directory, used when `log.dirs` is not set.";
     list "log.dirs" = null, not_empty, read_only, done:
-        "Folders for data; partitions are spread over them.";
+        "Log directories; partitions are spread over them.";
     list "cordoned.log.dirs" = "", any, per_broker, done:
-        "Folders that get no new partitions; `*` is all of them.";
+        "Log directories that get no new partitions; `*` is all of them.";
     int "log.segment.bytes" = "1073741824", at_least(1_048_576), cluster_wide, done:
         "Size at which a segment is closed and the next one begun.";
     long "log.roll.ms" = null, any, cluster_wide, done, or("log.roll.hours", 3_600_000):
@@ -39,7 +39,7 @@ settings! { pub(super) LOG:
     int "log.roll.hours" = "168", at_least(1), read_only, done:
         "The same in hours.";
     long "log.roll.jitter.ms" = null, any, cluster_wide, done, or("log.roll.jitter.hours", 3_600_000):
-        "Random part taken off `log.roll.ms`, so that partitions do not roll all at once; without it, `log.roll.jitter.hours`.";
+        "Maximum random jitter subtracted from `log.roll.ms`, so that partitions do not roll all at once; without it, `log.roll.jitter.hours`.";
     int "log.roll.jitter.hours" = "0", at_least(0), read_only, done:
         "The same in hours.";
     list "log.cleanup.policy" = "delete", list_of("compact", "delete"), cluster_wide, done:
@@ -53,7 +53,7 @@ settings! { pub(super) LOG:
     long "log.segment.delete.delay.ms" = "60000", at_least(0), cluster_wide, done:
         "Wait between renaming a deleted file and removing it.";
     long "log.flush.scheduler.interval.ms" = "9223372036854775807", any, read_only, done:
-        "How often partitions are looked through for one that is due for a flush.";
+        "How often to check for partitions that are due for a flush.";
     long "log.flush.interval.ms" = null, any, cluster_wide, done, or("log.flush.scheduler.interval.ms", 1):
         "Longest time a record stays unflushed; without it, `log.flush.scheduler.interval.ms`.";
     int "log.flush.offset.checkpoint.interval.ms" = "60000", at_least(0), read_only, done:
@@ -63,7 +63,7 @@ settings! { pub(super) LOG:
     boolean "log.preallocate" = "false", any, cluster_wide, moot:
         "Sizes new segments in advance, for Windows; on Unix, Kafka reserves no space either.";
     int "num.recovery.threads.per.data.dir" = "2", at_least(1), cluster_wide, done:
-        "Threads per data folder that recover partitions at start.";
+        "Threads per log directory that recover partitions at startup.";
     string "log.message.timestamp.type" = "CreateTime", one_of("CreateTime", "LogAppendTime"), cluster_wide, done:
         "Which time records carry: the producer's (`CreateTime`) or the broker's (`LogAppendTime`).";
     long "log.message.timestamp.before.max.ms" = "9223372036854775807", at_least(0), cluster_wide, done:
@@ -71,7 +71,7 @@ settings! { pub(super) LOG:
     long "log.message.timestamp.after.max.ms" = "3600000", at_least(0), cluster_wide, done:
         "How far in the future a producer's timestamp may lie.";
     long "log.dir.failure.timeout.ms" = "30000", at_least(1), read_only, done:
-        "A broker that cannot report a failed folder for this long stops.";
+        "A broker that cannot report a failed log directory for this long stops.";
     long "log.initial.task.delay.ms" = "30000", at_least(0), read_only, done, internal():
         "Wait after start before retention, flushing and checkpoints begin.";
 }
@@ -86,14 +86,14 @@ settings! { pub(super) RETENTION:
     long "log.retention.bytes" = "-1", any, cluster_wide, done:
         "The oldest segments of a partition beyond this size are deleted; -1 keeps them.";
     long "log.retention.check.interval.ms" = "300000", at_least(1), read_only, done:
-        "How often segments are looked through for old ones.";
+        "How often to check for segments that have exceeded their retention.";
 }
 
 settings! { pub(super) CLEANER:
     int "log.cleaner.threads" = "1", at_least(0), cluster_wide, done, run_time_min(1):
-        "Compactions of users' topics at a time; the internal topics have one more thread.";
+        "Number of concurrent compactions of user topics; the internal topics have one more thread.";
     double "log.cleaner.io.max.bytes.per.second" = "1.7976931348623157E308", any, cluster_wide, done:
-        "Most bytes a second that all compactions together read and write; 0 or less is no limit.";
+        "Maximum bytes per second that all compactions together read and write; 0 or less is no limit.";
     long "log.cleaner.dedupe.buffer.size" = "134217728", any, cluster_wide, done:
         "Memory for the keys of all compactions, divided among `log.cleaner.threads`; the thread of the internal topics may take one more share.";
     int "log.cleaner.io.buffer.size" = "524288", at_least(0), cluster_wide, done:
@@ -103,7 +103,7 @@ settings! { pub(super) CLEANER:
     long "log.cleaner.backoff.ms" = "15000", at_least(0), cluster_wide, done:
         "Wait when there is nothing to compact.";
     double "log.cleaner.min.cleanable.ratio" = "0.5", fraction(0.0, 1.0), cluster_wide, done:
-        "A partition is compacted when this part of it is new since the last time.";
+        "A partition is compacted when this fraction of it has been written since the last compaction.";
     boolean "log.cleaner.enable" = "true", any, read_only, done:
         "Turn compaction on.";
     long "log.cleaner.delete.retention.ms" = "86400000", at_least(0), cluster_wide, done:

@@ -16,7 +16,7 @@ settings! { pub(super) METRICS:
     int "kafka.metrics.polling.interval.secs" = "10", at_least(1), read_only, moot:
         "How often such a class is called.";
     int "telemetry.max.bytes" = "1048576", at_least(1), read_only, done:
-        "Most bytes of metrics that a client may push at a time.";
+        "Maximum bytes of metrics that a client may push at a time.";
 }
 
 settings! { pub(super) OTHER:

@@ -14,7 +14,7 @@ settings! { pub(super) NETWORK:
     int "background.threads" = "10", at_least(1), cluster_wide, moot:
         "Kafka's threads for background work.";
     int "request.timeout.ms" = "30000", any, read_only, done:
-        "How long a request of this broker to another node waits for its answer.";
+        "How long a request of this broker to another node waits for a response.";
     long "socket.connection.setup.timeout.ms" = "10000", any, read_only, done:
         "How long opening a connection to another node may take at first.";
     long "socket.connection.setup.timeout.max.ms" = "30000", any, read_only, done:
@@ -22,11 +22,11 @@ settings! { pub(super) NETWORK:
     list "early.start.listeners" = null, any, read_only, moot:
         "Listeners that an authorizer plugin needs to start; Klamm's ACLs are in the metadata.";
     int "max.incremental.fetch.session.cache.slots" = "1000", at_least(0), read_only, done:
-        "Most fetch sessions kept; a client beyond them names all its partitions in every request.";
+        "Maximum number of fetch sessions kept; a client beyond them names all its partitions in every request.";
     int "fetch.max.bytes" = "57671680", at_least(1024), read_only, done:
-        "Most record bytes in one fetch answer; one batch is sent even when it is larger.";
+        "Maximum record bytes in one fetch response; one batch is sent even when it is larger.";
     int "max.request.partition.size.limit" = "2000", at_least(1), read_only, done:
-        "Most partitions in one DescribeTopicPartitions answer.";
+        "Maximum number of partitions in one DescribeTopicPartitions response.";
     list "listeners" = "PLAINTEXT://:9092", not_empty, per_broker, done:
         "Addresses to listen on, as `NAME://host:port,…`; an empty host means every interface.";
     list "advertised.listeners" = null, not_empty, read_only, done:
@@ -42,21 +42,21 @@ settings! { pub(super) NETWORK:
     int "socket.listen.backlog.size" = "50", at_least(1), read_only, done:
         "Connections that the system may hold until the broker accepts them.";
     int "max.connections.per.ip" = "2147483647", at_least(0), cluster_wide, done:
-        "Most connections from one address; more are closed.";
+        "Maximum number of connections from one address; more are closed.";
     string "max.connections.per.ip.overrides" = "", host_counts, cluster_wide, done:
         "Other limits for single hosts or addresses, as `host:count,…`.";
     int "max.connections" = "2147483647", at_least(0), cluster_wide, done, run_time_min(1):
-        "Most connections at a time; at the limit new ones wait, save those between brokers.";
+        "Maximum number of concurrent connections; at the limit new ones wait, except inter-broker connections.";
     int "max.connection.creation.rate" = "2147483647", at_least(0), cluster_wide, done, run_time_min(1):
-        "Most new connections a second.";
+        "Maximum number of new connections per second.";
     long "connections.max.idle.ms" = "600000", any, read_only, done:
         "A connection without traffic for this long is closed; a negative value keeps it.";
     int "connection.failed.authentication.delay.ms" = "100", at_least(0), read_only, done:
-        "Wait before a failed login is answered.";
+        "Delay before responding to a failed authentication.";
     int "queued.max.requests" = "500", at_least(1), read_only, moot:
         "Kafka's queue between network and handler threads; Klamm has none. `queued.max.request.bytes` limits request memory.";
     long "queued.max.request.bytes" = "-1", any, read_only, done:
-        "Most bytes of large requests being read at a time; if unset, an eighth of the cgroup's memory limit. Set -1 for no limit.";
+        "Maximum bytes of large requests being read at a time; if unset, an eighth of the cgroup's memory limit. Set -1 for no limit.";
     int "num.network.threads" = "3", at_least(1), cluster_wide, moot:
         "Kafka's network threads; Klamm runs `klamm.worker.threads`.";
 }

@@ -12,7 +12,7 @@ settings! { pub(super) REPLICATION:
     int "replica.socket.receive.buffer.bytes" = "65536", any, read_only, moot:
         "A follower's receive buffer. The kernel adapts it to the link; for a high-latency link, raise the maximum in `net.ipv4.tcp_rmem`.";
     int "replica.fetch.max.bytes" = "1048576", at_least(0), read_only, done:
-        "Most bytes of a partition in one fetch of a follower; one batch is sent even when it is larger.";
+        "Maximum bytes of a partition in one fetch of a follower; one batch is sent even when it is larger.";
     int "replica.fetch.wait.max.ms" = "500", any, read_only, done:
         "Longest wait of a follower's fetch; less than `replica.lag.time.max.ms`.";
     int "replica.fetch.backoff.ms" = "1000", at_least(0), read_only, done:
@@ -20,23 +20,23 @@ settings! { pub(super) REPLICATION:
     int "replica.fetch.min.bytes" = "1", any, read_only, done:
         "A follower's fetch waits for this many bytes.";
     int "replica.fetch.response.max.bytes" = "10485760", at_least(0), read_only, done:
-        "Most bytes in one fetch answer to a follower; one batch is sent even when it is larger.";
+        "Maximum bytes in one fetch response to a follower; one batch is sent even when it is larger.";
     int "num.replica.fetchers" = "1", at_least(1), cluster_wide, done:
         "Connections over which a follower fetches from one leader. Replicas outside the ISR get as many again.";
     long "replica.high.watermark.checkpoint.interval.ms" = "5000", any, read_only, done:
         "How often high watermarks are written.";
     int "fetch.purgatory.purge.interval.requests" = "1000", any, read_only, moot:
-        "How often Kafka clears out finished waits of fetches; Klamm drops them at once.";
+        "How often Kafka purges completed fetch requests; Klamm drops them at once.";
     int "producer.purgatory.purge.interval.requests" = "1000", any, read_only, moot:
-        "How often Kafka clears out finished waits of produces; Klamm drops them at once.";
+        "How often Kafka purges completed produce requests; Klamm drops them at once.";
     int "delete.records.purgatory.purge.interval.requests" = "1", any, read_only, moot:
-        "How often Kafka clears out finished waits of DeleteRecords; Klamm drops them at once.";
+        "How often Kafka purges completed DeleteRecords requests; Klamm drops them at once.";
     boolean "auto.leader.rebalance.enable" = "true", any, read_only, done:
         "Give leadership back to preferred replicas in the background.";
     long "leader.imbalance.check.interval.seconds" = "300", at_least(1), read_only, done:
         "How often leadership is compared with the preferred replicas.";
     long "unclean.leader.election.interval.ms" = "300000", at_least(1), read_only, done, internal():
-        "How often partitions without a leader are looked through for an unclean election.";
+        "How often to check whether leaderless partitions need an unclean election.";
     boolean "unclean.leader.election.enable" = "false", any, cluster_wide, done:
         "Let a replica that is not in sync become leader when no other is left; records may be lost.";
     string "security.inter.broker.protocol" = "PLAINTEXT", one_of("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"), read_only, done:

@@ -84,17 +84,17 @@ settings! { pub(super) SECURITY:
     double "sasl.kerberos.ticket.renew.window.factor" = "0.8", any, per_broker, moot:
         "Part of a ticket's life after which it is renewed.";
     double "sasl.kerberos.ticket.renew.jitter" = "0.05", any, per_broker, moot:
-        "Random part added to the time of renewal.";
+        "Random jitter added to the renewal time.";
     long "sasl.kerberos.min.time.before.relogin" = "60000", any, per_broker, moot:
         "Shortest time between two tries to renew a ticket.";
     double "sasl.login.refresh.window.factor" = "0.8", any, per_broker, done:
         "Part of a credential's life after which it is refreshed.";
     double "sasl.login.refresh.window.jitter" = "0.05", any, per_broker, moot:
-        "Random part added to the time of refresh.";
+        "Random jitter added to the refresh time.";
     short "sasl.login.refresh.min.period.seconds" = "60", any, per_broker, moot:
         "Shortest time between two refreshes of a credential.";
     short "sasl.login.refresh.buffer.seconds" = "300", any, per_broker, moot:
-        "Time kept free before a credential ends when it is refreshed.";
+        "Buffer time to keep before a credential expires when scheduling its refresh.";
     int "sasl.login.connect.timeout.ms" = null, any, read_only, done:
         "Connect timeout to the identity provider.";
     int "sasl.login.read.timeout.ms" = null, any, read_only, done:

@@ -10,21 +10,21 @@ settings! { pub(super) SHARE_GROUPS:
     int "group.share.max.session.timeout.ms" = "60000", at_least(1), read_only, done:
         "Longest `share.session.timeout.ms` of a group.";
     int "group.share.heartbeat.interval.ms" = "5000", at_least(1), read_only, done:
-        "Heartbeat interval that share consumers are told.";
+        "Heartbeat interval sent to share consumers.";
     int "group.share.min.heartbeat.interval.ms" = "5000", at_least(1), read_only, done:
         "Shortest `share.heartbeat.interval.ms` of a group.";
     int "group.share.max.heartbeat.interval.ms" = "15000", at_least(1), read_only, done:
         "Longest `share.heartbeat.interval.ms` of a group.";
     int "group.share.max.size" = "200", between(1, 1000), read_only, done:
-        "Most members of a share group.";
+        "Maximum number of members of a share group.";
     list "group.share.assignors" = "simple", not_empty, read_only, java:
         "Share groups use `simple`, Kafka's only assignor.";
     int "group.share.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
         "Shortest time between two assignments of a share group.";
     int "group.share.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
-        "Least `share.assignment.interval.ms` of a group.";
+        "Minimum `share.assignment.interval.ms` of a group.";
     int "group.share.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
-        "Greatest `share.assignment.interval.ms` of a group.";
+        "Maximum `share.assignment.interval.ms` of a group.";
     boolean "group.share.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
         "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "group.share.initialize.retry.interval.ms" = "30000", at_least(1), read_only, done, internal():
@@ -34,11 +34,11 @@ settings! { pub(super) SHARE_GROUPS:
     string "errors.deadletterqueue.topic.name.prefix" = "dlq.", any, cluster_wide, done:
         "What names of dead-letter topics must begin with; empty allows any.";
     int "group.share.delivery.count.limit" = "5", between(2, 10), read_only, done:
-        "How often a record is delivered to a share group before it is given up.";
+        "Maximum number of delivery attempts for a record in a share group.";
     int "group.share.max.delivery.count.limit" = "10", between(5, 25), read_only, done:
-        "Greatest `share.delivery.count.limit` of a group.";
+        "Maximum `share.delivery.count.limit` of a group.";
     int "group.share.min.delivery.count.limit" = "2", between(2, 5), read_only, done:
-        "Least `share.delivery.count.limit` of a group.";
+        "Minimum `share.delivery.count.limit` of a group.";
     int "group.share.record.lock.duration.ms" = "30000", between(1000, 3_600_000), read_only, done:
         "How long a share consumer holds a record before it is delivered again.";
     int "group.share.min.record.lock.duration.ms" = "15000", between(1000, 30_000), read_only, done:
@@ -46,15 +46,15 @@ settings! { pub(super) SHARE_GROUPS:
     int "group.share.max.record.lock.duration.ms" = "60000", between(30_000, 3_600_000), read_only, done:
         "Longest `share.record.lock.duration.ms` of a group.";
     int "group.share.partition.max.record.locks" = "2000", between(100, 10_000), read_only, done:
-        "Most records of a partition in the hands of a share group.";
+        "Maximum number of in-flight records per partition for a share group.";
     int "group.share.max.partition.max.record.locks" = "4000", between(2000, 10_000), read_only, done:
-        "Greatest `share.partition.max.record.locks` of a group.";
+        "Maximum `share.partition.max.record.locks` of a group.";
     int "group.share.min.partition.max.record.locks" = "100", between(100, 2000), read_only, done:
-        "Least `share.partition.max.record.locks` of a group.";
+        "Minimum `share.partition.max.record.locks` of a group.";
     int "share.fetch.purgatory.purge.interval.requests" = "1000", any, read_only, moot:
-        "How often Kafka clears out finished waits of share fetches; Klamm drops them at once.";
+        "How often Kafka purges completed share fetch requests; Klamm drops them at once.";
     int "group.share.max.share.sessions" = "2000", at_least(1), read_only, done:
-        "Most share sessions on a broker.";
+        "Maximum number of share sessions on a broker.";
     string "group.share.persister.class.name" = "org.apache.kafka.server.share.persister.DefaultStatePersister", any, read_only, moot, internal():
         "Class that keeps the state of share groups.";
     string "group.share.dlq.manager.class.name" = "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", any, read_only, moot, internal():
@@ -76,13 +76,13 @@ settings! { pub(super) SHARE_GROUPS:
     int "share.coordinator.state.topic.compression.codec" = "0", any, read_only, done:
         "Compresses the share coordinator's batches of 1 KiB or more. 0 is none, 1 gzip, 2 Snappy, 3 LZ4 and 4 Zstandard.";
     int "share.coordinator.append.linger.ms" = "-1", at_least(-1), read_only, moot:
-        "Kafka's wait to gather records; Klamm appends them at once.";
+        "Kafka's linger time for batching records; Klamm appends them at once.";
     int "share.coordinator.write.timeout.ms" = "5000", at_least(1), read_only, done:
         "How long a write of share state waits for its replicas.";
     int "share.coordinator.state.topic.prune.interval.ms" = "300000", at_least(1), read_only, moot, internal():
         "How often superseded records of `__share_group_state` are deleted.";
     int "share.coordinator.cold.partition.snapshot.interval.ms" = "300000", at_least(1), read_only, done, internal():
-        "How often share partitions without updates are looked through for one that needs a snapshot.";
+        "How often to check whether idle share partitions need a snapshot.";
     int "share.coordinator.cached.buffer.max.bytes" = "1048588", at_least(524_288), cluster_wide, moot:
         "Largest write buffer that the share coordinator keeps for its next write.";
 }

@@ -10,25 +10,25 @@ settings! { pub(super) STREAMS_GROUPS:
     int "group.streams.max.session.timeout.ms" = "60000", at_least(1), read_only, done:
         "Longest `streams.session.timeout.ms` of a group.";
     int "group.streams.heartbeat.interval.ms" = "5000", at_least(1), read_only, done:
-        "Heartbeat interval that streams clients are told.";
+        "Heartbeat interval sent to streams clients.";
     int "group.streams.min.heartbeat.interval.ms" = "5000", at_least(1), read_only, done:
         "Shortest `streams.heartbeat.interval.ms` of a group.";
     int "group.streams.max.heartbeat.interval.ms" = "15000", at_least(1), read_only, done:
         "Longest `streams.heartbeat.interval.ms` of a group.";
     int "group.streams.max.size" = "2147483647", at_least(1), read_only, done:
-        "Most members of a streams group.";
+        "Maximum number of members of a streams group.";
     int "group.streams.num.standby.replicas" = "0", at_least(0), read_only, done:
-        "Standby copies of each stateful task.";
+        "Standby replicas of each stateful task.";
     int "group.streams.max.standby.replicas" = "2", at_least(0), read_only, done:
-        "Greatest `streams.num.standby.replicas` of a group.";
+        "Maximum `streams.num.standby.replicas` of a group.";
     int "group.streams.initial.rebalance.delay.ms" = "3000", at_least(0), read_only, done:
         "How long a new streams group waits for more members before its first rebalance.";
     int "group.streams.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
         "Shortest time between two assignments of a streams group.";
     int "group.streams.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
-        "Least `streams.assignment.interval.ms` of a group.";
+        "Minimum `streams.assignment.interval.ms` of a group.";
     int "group.streams.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
-        "Greatest `streams.assignment.interval.ms` of a group.";
+        "Maximum `streams.assignment.interval.ms` of a group.";
     list "group.streams.assignors" = "sticky", not_empty, read_only, java:
         "Streams groups use `sticky`, Kafka's only assignor.";
     boolean "group.streams.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
@@ -36,13 +36,13 @@ settings! { pub(super) STREAMS_GROUPS:
     int "group.streams.task.offset.interval.ms" = "60000", at_least(1), read_only, done, internal():
         "How often streams clients report the offsets of their tasks.";
     int "group.streams.min.task.offset.interval.ms" = "15000", at_least(1), read_only, done, internal():
-        "Least `streams.task.offset.interval.ms` of a group.";
+        "Minimum `streams.task.offset.interval.ms` of a group.";
     int "group.streams.num.warmup.replicas" = "2", at_least(0), read_only, moot, internal():
         "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
     int "group.streams.max.warmup.replicas" = "20", at_least(0), read_only, moot, internal():
         "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
     list "group.streams.rack.aware.assignment.tags" = "", any, read_only, done:
-        "Client tags over which standby copies are spread.";
+        "Client tags over which standby replicas are spread.";
     class "group.streams.topology.description.plugin.class" = null, any, read_only, java:
         "Class that receives descriptions of streams topologies.";
     long "group.streams.acceptable.recovery.lag" = "10000", at_least(0), read_only, done, internal():

@@ -26,7 +26,7 @@ settings! { pub(super) TIERED:
     boolean "klamm.remote.credentials.from.environment" = "false", any, read_only, done, when_set():
         "Take credentials from the provider's environment variables, or else from the machine's identity.";
     string "klamm.remote.ca.file" = null, not_empty, read_only, done, when_set():
-        "PEM file of further authorities to trust for the endpoint.";
+        "PEM file of additional CAs to trust for the endpoint.";
     long "klamm.remote.request.timeout.ms" = "30000", at_least(1), read_only, done, when_set():
         "Longest time of one request to the store. A request that times out is repeated up to three times.";
     int "klamm.remote.object.bytes" = "8388608", at_least(1024), read_only, done, when_set():
@@ -50,7 +50,7 @@ settings! { pub(super) TIERED:
     string "remote.log.metadata.manager.listener.name" = null, not_empty, read_only, moot:
         "Listener that the metadata plugin connects to.";
     int "remote.log.metadata.custom.metadata.max.bytes" = "128", at_least(0), read_only, moot:
-        "Most bytes of its own that the storage plugin may add to a segment's metadata.";
+        "Maximum bytes of its own that the storage plugin may add to a segment's metadata.";
     long "remote.log.index.file.cache.total.size.bytes" = "1073741824", at_least(1), cluster_wide, moot:
         "Kafka's disk cache for indexes from tiered storage; Klamm caches in memory, within `klamm.remote.cache.bytes`.";
     long "remote.log.index.file.cache.ttl.ms" = "900000", at_least(-1), read_only, moot, internal():
@@ -58,9 +58,9 @@ settings! { pub(super) TIERED:
     int "remote.log.manager.thread.pool.size" = "2", at_least(1), read_only, moot:
         "Old name of `remote.log.manager.follower.thread.pool.size`.";
     int "remote.log.manager.copier.thread.pool.size" = "10", at_least(1), cluster_wide, done:
-        "Most objects that are uploaded at a time.";
+        "Maximum number of objects that are uploaded at a time.";
     int "remote.log.manager.expiration.thread.pool.size" = "10", at_least(1), cluster_wide, done:
-        "Most segments that are deleted from tiered storage at a time.";
+        "Maximum number of segments that are deleted from tiered storage at a time.";
     int "remote.log.manager.follower.thread.pool.size" = "2", at_least(1), cluster_wide, moot:
         "Threads that follow what leaders have copied.";
     long "remote.log.manager.task.interval.ms" = "30000", at_least(1), read_only, done:
@@ -70,11 +70,11 @@ settings! { pub(super) TIERED:
     long "remote.log.manager.task.retry.backoff.max.ms" = "30000", at_least(1), read_only, moot, internal():
         "Longest wait after such a task failed.";
     double "remote.log.manager.task.retry.jitter" = "0.2", fraction(0.0, 0.5), read_only, moot, internal():
-        "Random part of that wait.";
+        "Random jitter of that wait.";
     int "remote.log.reader.threads" = "10", at_least(1), cluster_wide, done:
-        "Most reads from tiered storage at a time.";
+        "Maximum number of reads from tiered storage at a time.";
     int "remote.log.reader.max.pending.tasks" = "100", at_least(1), read_only, done:
-        "Most waiting reads from tiered storage; further fetches get no remote records yet.";
+        "Maximum number of waiting reads from tiered storage; further fetches get no remote records yet.";
     long "log.local.retention.ms" = "-2", at_least(-2), cluster_wide, done:
         "Age at which a copied segment leaves the local disk; -2 is `log.retention.ms`.";
     long "log.local.retention.bytes" = "-2", at_least(-2), cluster_wide, done:
@@ -84,13 +84,13 @@ settings! { pub(super) TIERED:
     long "log.remote.copy.lag.bytes" = "-1", at_least(-1), cluster_wide, done:
         "A closed segment is copied when this many bytes follow it; 0 at once, -1 is the local retention.";
     long "remote.log.manager.copy.max.bytes.per.second" = "9223372036854775807", at_least(1), cluster_wide, done:
-        "Most bytes a second copied to tiered storage.";
+        "Maximum bytes per second copied to tiered storage.";
     int "remote.log.manager.copy.quota.window.num" = "11", at_least(1), read_only, done:
         "Samples kept for that limit.";
     int "remote.log.manager.copy.quota.window.size.seconds" = "1", at_least(1), read_only, done:
         "Length of a sample for that limit.";
     long "remote.log.manager.fetch.max.bytes.per.second" = "9223372036854775807", at_least(1), cluster_wide, done:
-        "Most bytes a second fetched from tiered storage.";
+        "Maximum bytes per second fetched from tiered storage.";
     int "remote.log.manager.fetch.quota.window.num" = "11", at_least(1), read_only, done:
         "Samples kept for that limit.";
     int "remote.log.manager.fetch.quota.window.size.seconds" = "1", at_least(1), read_only, done:

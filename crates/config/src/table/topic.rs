@@ -14,21 +14,21 @@ settings! { pub(super) TOPIC:
     int "compression.zstd.level" = "3", between(-131_072, 22), per_resource, done, broker("compression.zstd.level"):
         "Level used when recompressing with zstd.";
     boolean "confluent.key.schema.validation" = "false", any, per_resource, done, when_set():
-        "Refuse a record whose key lacks the id of a schema that is registered under its subject.";
+        "Reject a record whose key lacks the id of a schema that is registered under its subject.";
     string "confluent.key.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", one_of("io.confluent.kafka.serializers.subject.TopicNameStrategy", "io.confluent.kafka.serializers.subject.RecordNameStrategy", "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy"), per_resource, done, when_set():
         "How the subject of a key is named.";
     boolean "confluent.value.schema.validation" = "false", any, per_resource, done, when_set():
-        "Refuse a record whose value lacks the id of a schema that is registered under its subject.";
+        "Reject a record whose value lacks the id of a schema that is registered under its subject.";
     string "confluent.value.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy", one_of("io.confluent.kafka.serializers.subject.TopicNameStrategy", "io.confluent.kafka.serializers.subject.RecordNameStrategy", "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy"), per_resource, done, when_set():
         "How the subject of a value is named.";
     boolean "klamm.schema.validation.content" = "false", any, per_resource, done, when_set():
-        "Where a schema's id is validated, also refuse a key or value that does not fit that schema.";
+        "Where a schema's id is validated, also reject a key or value that does not match that schema.";
     boolean "klamm.replication.relay" = "false", any, per_resource, done, when_set():
         "Send the records to followers in other racks [through the object store](zones.md#relay-replication), which is cheaper and slower.";
     long "delete.retention.ms" = "86400000", at_least(0), per_resource, done, broker("log.cleaner.delete.retention.ms"):
         "How long a tombstone stays in a compacted topic.";
     boolean "errors.deadletterqueue.group.enable" = "false", any, per_resource, done:
-        "Let share groups use this topic for records that they give up.";
+        "Let share groups use this topic as a dead-letter topic.";
     long "file.delete.delay.ms" = "60000", at_least(0), per_resource, done, broker("log.segment.delete.delay.ms"):
         "Wait between renaming a deleted file and removing it.";
     long "flush.messages" = "9223372036854775807", at_least(1), per_resource, done, broker("log.flush.interval.messages"):
@@ -40,7 +40,7 @@ settings! { pub(super) TOPIC:
     int "index.interval.bytes" = "4096", at_least(0), per_resource, done, broker("log.index.interval.bytes"):
         "An index entry is written about every so many bytes of records.";
     string "klamm.mirror.state" = null, any, per_resource, done, internal():
-        "The topic's part in an exact mirror; `klamm mirror` sets it.";
+        "The topic's role in an exact mirror; `klamm mirror` sets it.";
     int "internal.segment.bytes" = null, any, per_resource, done, internal():
         "Segment size below the usual minimum, for tests.";
     list "leader.replication.throttled.replicas" = "", throttled_replicas, per_resource, done:
@@ -62,7 +62,7 @@ settings! { pub(super) TOPIC:
     string "message.timestamp.type" = "CreateTime", one_of("CreateTime", "LogAppendTime"), per_resource, done, broker("log.message.timestamp.type"):
         "Which time records carry: the producer's (`CreateTime`) or the broker's (`LogAppendTime`).";
     double "min.cleanable.dirty.ratio" = "0.5", fraction(0.0, 1.0), per_resource, done, broker("log.cleaner.min.cleanable.ratio"):
-        "A partition is compacted when this part of it is new since the last time.";
+        "A partition is compacted when this fraction of it has been written since the last compaction.";
     long "min.compaction.lag.ms" = "0", at_least(0), per_resource, done, broker("log.cleaner.min.compaction.lag.ms"):
         "A record stays uncompacted for at least this long.";
     int "min.insync.replicas" = "1", at_least(1), per_resource, done, broker("min.insync.replicas"):
@@ -88,7 +88,7 @@ settings! { pub(super) TOPIC:
     int "segment.index.bytes" = "10485760", at_least(4), per_resource, done, broker("log.index.size.max.bytes"):
         "Largest size of an index file; a full index closes its segment.";
     long "segment.jitter.ms" = "0", at_least(0), per_resource, done, broker("log.roll.jitter.ms"):
-        "Random part taken off `segment.ms`, so that partitions do not roll all at once.";
+        "Maximum random jitter subtracted from `segment.ms`, so that partitions do not roll all at once.";
     long "segment.ms" = "604800000", at_least(1), per_resource, done, broker("log.roll.ms"):
         "Age of its first record at which a segment is closed.";
     boolean "unclean.leader.election.enable" = "false", any, per_resource, done, broker("unclean.leader.election.enable"):

@@ -16,17 +16,17 @@ settings! { pub(super) TRANSACTIONS:
     boolean "transaction.partition.verification.enable" = "true", any, cluster_wide, done:
         "Ask the coordinator whether a transaction is open before a partition takes its first record.";
     int "producer.id.expiration.ms" = "86400000", at_least(1), cluster_wide, done:
-        "What a partition knows of an idempotent producer is dropped this long after its last write.";
+        "A partition discards an idempotent producer's state this long after its last write.";
     int "producer.id.expiration.check.interval.ms" = "600000", at_least(1), read_only, done, internal():
-        "How often producers are looked through for idle ones.";
+        "How often to check for expired producer ids.";
     int "transactional.id.expiration.ms" = "604800000", at_least(1), read_only, done:
         "A transactional id without activity for this long is forgotten.";
     int "transaction.max.timeout.ms" = "900000", at_least(1), read_only, done:
         "Longest transaction timeout that a producer may ask for.";
     int "transaction.abort.timed.out.transaction.cleanup.interval.ms" = "10000", at_least(1), read_only, done:
-        "How often transactions are looked through for timed-out ones.";
+        "How often to check for timed-out transactions.";
     int "transaction.remove.expired.transaction.cleanup.interval.ms" = "3600000", at_least(1), read_only, done:
-        "How often transactional ids are looked through for expired ones.";
+        "How often to check for expired transactional ids.";
     boolean "transaction.two.phase.commit.enable" = "false", any, read_only, done:
         "Allow transactions that an outside coordinator decides.";
     int "add.partitions.to.txn.retry.backoff.max.ms" = "100", at_least(0), read_only, done:
@@ -41,7 +41,7 @@ settings! { pub(super) QUOTAS:
     int "replication.quota.window.num" = "11", at_least(1), read_only, done:
         "Samples kept for replication quotas.";
     int "alter.log.dirs.replication.quota.window.num" = "11", at_least(1), read_only, done:
-        "Samples kept for quotas of moves between folders.";
+        "Samples kept for quotas of moves between log directories.";
     int "controller.quota.window.num" = "11", at_least(1), read_only, done:
         "Samples kept for quotas of metadata changes.";
     int "quota.window.size.seconds" = "1", at_least(1), read_only, done:
@@ -49,17 +49,17 @@ settings! { pub(super) QUOTAS:
     int "replication.quota.window.size.seconds" = "1", at_least(1), read_only, done:
         "Length of a sample for replication quotas.";
     int "alter.log.dirs.replication.quota.window.size.seconds" = "1", at_least(1), read_only, done:
-        "Length of a sample for quotas of moves between folders.";
+        "Length of a sample for quotas of moves between log directories.";
     int "controller.quota.window.size.seconds" = "1", at_least(1), read_only, done:
         "Length of a sample for quotas of metadata changes.";
     class "client.quota.callback.class" = null, any, read_only, java:
         "Class that decides quotas; Klamm applies the stored ones.";
     string "klamm.balance.replication.throttled.rates" = "", any, cluster_wide, done:
-        "Set by the balancer while it has throttles on: the rates that are its own, and which it takes off again.";
+        "Set by the balancer while its throttles are active: the rates that it has set and will remove.";
     long "leader.replication.throttled.rate" = "9223372036854775807", at_least(0), cluster_wide, done, when_set():
-        "Most bytes a second sent for throttled replicas.";
+        "Maximum bytes per second sent for throttled replicas.";
     long "follower.replication.throttled.rate" = "9223372036854775807", at_least(0), cluster_wide, done, when_set():
-        "Most bytes a second fetched for throttled replicas.";
+        "Maximum bytes per second fetched for throttled replicas.";
     long "replica.alter.log.dirs.io.max.bytes.per.second" = "9223372036854775807", at_least(0), cluster_wide, done, when_set():
-        "Most bytes a second moved between data folders.";
+        "Maximum bytes per second moved between log directories.";
 }

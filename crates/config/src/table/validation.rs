@@ -28,5 +28,5 @@ settings! { pub(super) VALIDATION:
     password "confluent.ssl.key.password" = null, any, read_only, done, when_set():
         "The password of the key in that key store.";
     int "confluent.schema.registry.max.cache.size" = "10000", at_least(1), read_only, done, when_set():
-        "Answers of the registry that a broker remembers.";
+        "Number of registry responses that a broker caches.";
 }

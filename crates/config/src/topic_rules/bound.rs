@@ -43,7 +43,7 @@ impl Bound {
         let Some((min, max)) = text.split_once(RANGE).filter(|_| is_number(setting)) else {
             // Otherwise 86,400,000 would allow three small numbers.
             require(!is_number(setting) || !has_thousands(text), || {
-                "write a number without commas, and a blank after the comma between two numbers"
+                "write numbers without commas, and put a space after the comma between two numbers"
                     .to_owned()
             })?;
             let values = text.split(',').map(|value| parse_value(setting, value));
@@ -130,12 +130,12 @@ impl NamePattern {
         }
 
         let pattern = Pattern::new(text)
-            .map_err(|error| fault(&format!("is no regular expression: {error}")))?;
+            .map_err(|error| fault(&format!("is not a valid regular expression: {error}")))?;
         // Clients choose the names, and could hold the controller up with one that needs many steps.
         match pattern.to_whole_regex() {
             Some(_) => Ok(Self(pattern)),
             None => Err(fault(
-                "needs backtracking, as a look-ahead does; leave topics out with the clause except",
+                "requires backtracking (for example a look-ahead); exclude topics with the except clause instead",
             )),
         }
     }
@@ -174,9 +174,9 @@ fn usual_mistake(pattern: &str) -> Option<&'static str> {
     } else if pattern.match_indices('*').any(is_wildcard) {
         Some("is read as a regular expression, so write .* in place of *")
     } else if pattern.match_indices([',', ' ']).any(is_separator) {
-        Some("has a comma or a blank, which no name has; separate names with |")
+        Some("contains a comma or a space, which topic names cannot; separate names with |")
     } else if pattern.contains(r"\\") {
-        Some("matches a backslash, which no name has; write a single one")
+        Some("matches a backslash, which topic names cannot contain; write a single backslash")
     } else {
         None
     }
@@ -203,7 +203,7 @@ fn parse_value(setting: &Setting, text: &str) -> Result<Value, Conflict> {
     })?;
     match stands_for(setting.name, &value) {
         Some(other) => Err(Conflict::new(format!(
-            "{text} stands for the value of {other}, and is no bound"
+            "{text} refers to the value of {other}, and cannot be used as a bound"
         ))),
         None => Ok(comparable(setting.name, value)),
     }

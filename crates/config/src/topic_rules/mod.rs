@@ -36,7 +36,8 @@ pub const POLICY_CLASSES: [&str; 2] = [
     "alter.config.policy.class.name",
 ];
 /// The reason why a node's file and a single broker have no rules.
-pub(crate) const ONLY_FOR_THE_CLUSTER: &str = "a rule for topics belongs to the whole cluster; set it with `klamm config set --cluster` or `klamm apply`";
+pub(crate) const ONLY_FOR_THE_CLUSTER: &str = "a topic rule applies to the whole cluster; set it with `klamm config \
+    set --cluster` or `klamm apply`";
 
 /// The rules of a cluster.
 #[derive(Debug, Default)]
@@ -106,7 +107,7 @@ pub(crate) fn check_change(
     let before = by_rule(before);
     let after = by_rule(after);
     require(after.len() <= RULES_MAX.max(before.len()), || {
-        format!("a cluster has at most {RULES_MAX} rules for topics")
+        format!("a cluster can have at most {RULES_MAX} topic rules")
     })?;
     for (name, clauses) in &after {
         if before.get(name) != Some(clauses) {
@@ -203,7 +204,7 @@ impl TopicRules {
     pub fn check_deletion(&self, topic: &str) -> Result<(), Conflict> {
         match self.of_topic(topic).find(|rule| !rule.is_deletable) {
             Some(rule) => Err(Conflict::new(format!(
-                "rule '{}' protects topic '{topic}' from deletion; an administrator can name it in {}",
+                "rule '{}' protects topic '{topic}' from deletion; an administrator can add it to {}",
                 rule.name,
                 setting_name(&rule.name, rule::EXCEPT)
             ))),

@@ -84,7 +84,7 @@ impl Rule {
             .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
         require(
             is_word && (1..=NAME_BYTES_MAX).contains(&name.len()),
-            || format!("a rule's name has 1 to {NAME_BYTES_MAX} letters, digits, '-' and '_'"),
+            || format!("a rule name must have 1 to {NAME_BYTES_MAX} letters, digits, '-' and '_'"),
         )?;
 
         let pattern = |clause: &str| {
@@ -98,7 +98,7 @@ impl Rule {
         let topics = pattern(TOPICS)?.ok_or_else(|| {
             let others: Vec<_> = clauses.keys().map(String::as_str).collect();
             Conflict::new(format!(
-                "it needs the clause topics, such as .* for all, beside [{}]",
+                "it needs a topics clause, such as .* for all topics, in addition to [{}]",
                 others.join(", ")
             ))
         })?;
@@ -140,7 +140,7 @@ fn bounded_setting(clause: &str) -> Result<&'static Setting, Conflict> {
             let nearest = spelling::nearest(clause, FIELDS, 2)
                 .or_else(|| table::nearest(Scope::Topic, clause));
             Conflict::new(format!(
-                "it is neither a topic's setting nor one of {}{}",
+                "it is neither a topic setting nor one of {}{}",
                 FIELDS.join(", "),
                 did_you_mean(nearest)
             ))
@@ -148,7 +148,7 @@ fn bounded_setting(clause: &str) -> Result<&'static Setting, Conflict> {
 
     let is_throttle = matches!(setting.validity, Validity::ThrottledReplicas);
     require(!is_throttle && setting.shown != Shown::Internal, || {
-        "no rule bounds a throttle or an internal setting, since moves and mirrors need them"
+        "rules cannot restrict throttles or internal settings, because reassignments and mirrors need them"
             .to_owned()
     })?;
     Ok(setting)

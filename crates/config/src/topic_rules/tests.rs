@@ -157,21 +157,21 @@ fn a_wrong_rule_is_refused_with_its_cause() {
         (r"topics=shop\.*", "write .*"),
         ("topics=shop[.]*", "write .*"),
         ("topics=a,b", "separate names with |"),
-        (r"topics=a\\.b", "a single one"),
+        (r"topics=a\\.b", "a single backslash"),
         ("name=a-z+", "lost its brackets"),
-        ("except=(", "except: '(' is no regular expression"),
+        ("except=(", "except: '(' is not a valid regular expression"),
         ("name=(?!a).*", "backtracking"),
         ("partitions=1-12", "MIN..MAX"),
         ("partitions=..", "at least one end"),
         ("partitions=0", "at least 1"),
         ("retention.ms=-1..5", "at least unlimited and at most 5"),
         ("retention.ms=86,400,000", "without commas"),
-        ("local.retention.ms=-2..", "stands for"),
+        ("local.retention.ms=-2..", "refers to the value of"),
         ("replication.factor=3", "did you mean replication-factor?"),
         ("retention.mss=3", "did you mean retention.ms?"),
         ("cleanup.policy=keep", "compact"),
         ("deletable=never", "true or false"),
-        ("leader.replication.throttled.replicas=*", "moves"),
+        ("leader.replication.throttled.replicas=*", "reassignments"),
     ];
     let refusal = |after: &Values, is_of_cluster| {
         check_change(&Values::new(), after, is_of_cluster)
@@ -184,9 +184,7 @@ fn a_wrong_rule_is_refused_with_its_cause() {
     }
     assert!(refusal(&stored(""), false).contains("whole cluster"));
     assert!(refusal(&values("klamm.topic.rules=x"), true).contains("RULE.CLAUSE"));
-    assert!(
-        refusal(&values("klamm.topic.rule.r.name=x"), true).contains("needs the clause topics")
-    );
+    assert!(refusal(&values("klamm.topic.rule.r.name=x"), true).contains("needs a topics clause"));
 }
 
 #[test]

@@ -79,7 +79,7 @@ pub struct Answer {
 #[derive(Debug, thiserror::Error)]
 pub enum NoAnswer {
     /// The answer is longer than this bound.
-    #[error("the answer has more than {0} bytes")]
+    #[error("the response is larger than {0} bytes")]
     TooLong(usize),
     /// The root cause of any other failure.
     #[error("{0}")]
@@ -364,7 +364,7 @@ mod tests {
             .await
             .err()
             .unwrap();
-        assert_eq!(error.to_string(), "the answer has more than 5 bytes");
+        assert_eq!(error.to_string(), "the response is larger than 5 bytes");
     }
 
     #[tokio::test]

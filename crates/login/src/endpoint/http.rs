@@ -125,7 +125,7 @@ fn body_of(answer: Answer, origin: &str) -> Result<Vec<u8>, LoginError> {
         .as_str()
         .map(|code| format!(" ({code:?})"))
         .unwrap_or_default();
-    let text = format!("the identity provider at {origin} answered {status}{code}");
+    let text = format!("the identity provider at {origin} returned {status}{code}");
     let is_transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
     Err(if is_transient {
         LoginError::Unavailable(text)
@@ -136,9 +136,9 @@ fn body_of(answer: Answer, origin: &str) -> Result<Vec<u8>, LoginError> {
 
 fn check_redirect(from: &Url, to: &Url, has_secret: bool) -> Result<(), LoginError> {
     let reason = match (from.scheme(), to.scheme()) {
-        _ if has_secret => "the client's secret goes only to the configured URL",
+        _ if has_secret => "the client secret is sent only to the configured URL",
         (_, "https") | ("http", "http") => return Ok(()),
-        _ => "keys from there could be forged",
+        _ => "keys fetched from there could be forged",
     };
 
     let from = from.origin().ascii_serialization();

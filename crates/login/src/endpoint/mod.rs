@@ -60,7 +60,7 @@ impl Endpoint {
             _ => {
                 return Err(SettingError::new(
                     setting,
-                    "write a URL that begins with https:, http: or file:",
+                    "must be a URL that begins with https:, http: or file:",
                 ));
             }
         };

@@ -61,7 +61,10 @@ pub(crate) fn initiator(
     const NAME: &str = "sasl.kerberos.service.name";
     let service = settings.get(NAME).or(module.option("serviceName"));
     let service = service.ok_or_else(|| {
-        SettingError::new(NAME, "GSSAPI, the default of sasl.mechanism, needs it")
+        SettingError::new(
+            NAME,
+            "required for GSSAPI, which is the default sasl.mechanism",
+        )
     })?;
     Ok(Arc::new(Initiator {
         service: service.to_owned(),
@@ -229,7 +232,7 @@ impl Exchange for Initiating {
     fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         let refused = |error| {
             LoginError::Refused(format!(
-                "this client refused the server's proof: {}",
+                "this client could not authenticate the server: {}",
                 one_line(error)
             ))
         };
@@ -244,7 +247,7 @@ impl Exchange for Initiating {
         let offer = self.context.unwrap(challenge).map_err(refused)?;
         if offer.first().is_none_or(|layers| layers & NO_LAYER[0] == 0) {
             return Err(LoginError::Refused(
-                "the server demands a GSSAPI security layer".to_owned(),
+                "the server requires a GSSAPI security layer".to_owned(),
             ));
         }
         Ok(Some(

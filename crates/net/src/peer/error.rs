@@ -82,7 +82,7 @@ pub enum PeerError {
         after_ms: u64,
     },
     /// The two have no version of this request in common.
-    #[error("{peer} and this node have no version of {api} in common")]
+    #[error("{peer} and this node have no common version of {api}")]
     Unsupported {
         /// The node.
         peer: PeerAddress,
@@ -100,7 +100,7 @@ pub enum PeerError {
         source: EncodeError,
     },
     /// The bytes that came back are no answer to this request.
-    #[error("{peer} answered {api} with something unreadable: {reason}")]
+    #[error("{peer} sent an invalid {api} response: {reason}")]
     Unreadable {
         /// The node.
         peer: PeerAddress,
@@ -145,7 +145,7 @@ pub enum Unreadable {
     #[error(transparent)]
     Body(#[from] DecodeError),
     /// It answers another request.
-    #[error("it answers request {found}, not {expected}")]
+    #[error("its correlation id is {found}, expected {expected}")]
     Correlation {
         /// The id that was sent.
         expected: i32,
@@ -153,6 +153,6 @@ pub enum Unreadable {
         found: i32,
     },
     /// It refuses to say which versions it has.
-    #[error("it refuses with {0}")]
+    #[error("it returned {0}")]
     Refusal(klamm_protocol::ErrorCode),
 }

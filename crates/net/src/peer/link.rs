@@ -81,7 +81,7 @@ impl Link {
                 return PeerError::timed_out(&peer, limit);
             }
             let reason = format!(
-                "the name servers have not answered for {host} within {} ms",
+                "the DNS lookup of {host} timed out after {} ms",
                 limit.as_millis()
             );
             PeerError::Unreachable {

@@ -8,7 +8,7 @@ use rustls::sign::SigningKey;
 use super::store::{Opening, Store, StoreError};
 use super::x509::signature::{Curve, Hash};
 
-const SIGNATURE: &str = "its kind of signature needs the cargo feature `pkcs12`";
+const SIGNATURE: &str = "its signature algorithm requires the cargo feature `pkcs12`";
 
 pub(super) fn parse(_: &[u8], _: Opening<'_>) -> Result<Store, StoreError> {
     Err(StoreError::Unusable(

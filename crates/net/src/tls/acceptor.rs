@@ -37,7 +37,7 @@ impl TlsAcceptor {
         let digest = StoreDigest::read(settings);
         let identity = Identity::load(settings)?.ok_or_else(|| {
             let reason =
-                "a TLS listener needs a key store; `klamm cert dev` makes one for trying it out";
+                "a TLS listener needs a key store; `klamm cert dev` creates one for development";
             SettingError::new("ssl.keystore.location", reason)
         })?;
         let first_to_expire = identity.first_to_expire(settings);
@@ -52,7 +52,7 @@ impl TlsAcceptor {
             _ => {
                 return Err(SettingError::new(
                     "ssl.client.auth",
-                    "write required, requested or none",
+                    "must be required, requested or none",
                 ));
             }
         };

@@ -75,7 +75,8 @@ impl Judge {
     /// With the reason why a client would refuse it.
     pub fn server(&self, chain: &Chain, host: Option<&str>) -> Result<CertificateNames, String> {
         let name = |host| {
-            ServerName::try_from(host).map_err(|_| format!("{host} is no host name or address"))
+            ServerName::try_from(host)
+                .map_err(|_| format!("{host} is not a valid host name or address"))
         };
         self.check(chain, Role::Server, host.map(name).transpose()?.as_ref())
     }

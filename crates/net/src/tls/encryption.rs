@@ -21,7 +21,7 @@ const SEQUENCE_TAG: u8 = 0x30;
 
 const MALFORMED: StoreError = StoreError::Malformed("PKCS#8");
 const UNSUPPORTED: StoreError = StoreError::Unusable(
-    "its encryption is not supported; write it again with `openssl pkcs8 -topk8` or `keytool -importkeystore`",
+    "its encryption is not supported; convert it with `openssl pkcs8 -topk8` or `keytool -importkeystore`",
 );
 const TOO_COSTLY: StoreError =
     StoreError::Unusable("opening it would take more than 5,000,000 iterations");

@@ -27,11 +27,11 @@ pub enum KeyError {
     #[error("the key is encrypted, and its passphrase is missing or wrong")]
     Passphrase,
     /// The text has no key.
-    #[error("it holds no private key in PEM")]
+    #[error("it contains no private key in PEM format")]
     Missing,
     /// The key is of another kind.
     #[error(
-        "the key does not fit the algorithm: RS256 needs RSA of 2048 to 4096 bits, and ES256 needs P-256"
+        "the key does not match the algorithm: RS256 needs RSA of 2048 to 4096 bits, and ES256 needs P-256"
     )]
     Unfit,
     /// The key has a form that this build does not read.

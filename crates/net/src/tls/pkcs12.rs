@@ -107,7 +107,7 @@ fn check_mac(mac: Element<'_>, data: &[u8], password: &str) -> Result<(), StoreE
         .into_iter()
         .find(|(id, _)| is_id(hash.content, id))
         .ok_or(StoreError::Unusable(
-            "its MAC is not supported; write it again with `keytool -importkeystore`",
+            "its MAC is not supported; convert it with `keytool -importkeystore`",
         ))?;
     let fits = |password: &Vec<u8>| has_mac(password, salt.content, rounds, data, expected.content);
     if encryption::spellings(password).iter().any(fits) {

@@ -71,7 +71,7 @@ impl ReloadingStores {
             state.tried = digest;
             match Stores::load(&self.settings) {
                 Ok(stores) => state.current = stores,
-                Err(error) => tracing::warn!("{error}; keeping the certificates from before"),
+                Err(error) => tracing::warn!("{error}; keeping the previous certificates"),
             }
         }
         state.current.clone()

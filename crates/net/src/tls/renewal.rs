@@ -68,9 +68,7 @@ impl RenewingAcceptor {
             stores.tried = digest;
             stores.failed_at = loaded.is_err().then(Instant::now);
             stores.next = loaded
-                .inspect_err(|error| {
-                    tracing::warn!("{error}; keeping the certificates from before")
-                })
+                .inspect_err(|error| tracing::warn!("{error}; keeping the previous certificates"))
                 .ok();
         }
 

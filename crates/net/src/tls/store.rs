@@ -133,7 +133,7 @@ impl Identity {
         }: Store,
     ) -> Result<Self, StoreError> {
         let key = key.ok_or(StoreError::Unusable(
-            "it holds no private key; put the key beside its certificates",
+            "it holds no private key; put the key in the same file as its certificates",
         ))?;
         // `rare` reads the keys that ring refuses, such as P-521. It needs the feature `pkcs12`.
         let key = super::provider::signing_key(&key).or_else(|| rare::signing_key(&key));
@@ -340,7 +340,7 @@ fn read_file(path: &str) -> io::Result<Vec<u8>> {
         .read_to_end(&mut bytes)?;
     if size as u64 > STORE_BYTES_MAX {
         return Err(io::Error::other(format!(
-            "a store has at most {STORE_BYTES_MAX} bytes"
+            "a key store or trust store must not exceed {STORE_BYTES_MAX} bytes"
         )));
     }
     Ok(bytes)

@@ -41,7 +41,7 @@ pub(super) fn choose<S: ConfigSide>(
             SettingError::new(
                 SUITES,
                 format!(
-                    "none fits the enabled protocols; choose from {}",
+                    "no listed cipher suite works with the enabled protocols; choose from {}",
                     known.join(", ")
                 ),
             )

@@ -44,7 +44,7 @@ impl Trust {
         if certificates.is_empty() {
             return Err(SettingError::new(
                 store::TRUST_STORE,
-                "name a store with at least one valid certificate",
+                "specify a trust store with at least one valid certificate",
             ));
         }
 
@@ -136,7 +136,7 @@ impl Trust {
         if self.is_public && path.len() > 2 && !self.anchors.meets_all_rules(der, others, role, now)
         {
             return Err(refusal(
-                "its chain breaks the rules for public authorities; name a private one in ssl.truststore.location",
+                "its chain violates the rules for public CAs; add a private CA to ssl.truststore.location",
             ));
         }
 

@@ -104,7 +104,7 @@ fn checks_name(settings: &SecuritySettings) -> Result<bool, SettingError> {
         "" | "none" => Ok(false),
         _ => Err(SettingError::new(
             NAME,
-            "write https, or nothing to skip the check of the host name",
+            "must be https, or empty to skip host name verification",
         )),
     }
 }

@@ -66,7 +66,7 @@ async fn a_list_in_the_trust_store_counts_too() {
 fn a_file_that_cannot_revoke_anything_is_an_error() {
     let usual = side("ordinary.pem", "ordinary.pem");
     let cases = [
-        ("lists/forged.pem", "is not signed by the trusted authority"),
+        ("lists/forged.pem", "is not signed by the trusted CA"),
         ("chains/ordinary.pem", "holds no revocation list"),
         ("stores/trust-plain.p12", "not a valid revocation list"),
         ("missing", "No such file"),
@@ -95,7 +95,7 @@ async fn where_lists_are_required_every_authority_needs_one() {
     let server = with(server, "ssl.crl.location", &path("lists/ordinary.pem"));
     for (shown, expected) in [
         ("usage-signs.pem", "accepted"),
-        ("with-root.pem", "there is none of its issuer"),
+        ("with-root.pem", "there is none from its issuer"),
     ] {
         assert_says(
             &outcome(connect(&server, &side(shown, "ordinary.pem")).await.0),
@@ -121,10 +121,7 @@ async fn a_trusted_certificate_is_refused_below_a_revoked_authority_of_the_trust
     let client = side("trusted-itself.pem", "ordinary.pem");
     let cases = [
         ("ordinary.pem", "accepted"),
-        (
-            "middle.pem",
-            "an authority above it in the trust store is revoked",
-        ),
+        ("middle.pem", "a CA above it in the trust store is revoked"),
     ];
     for (list, expected) in cases {
         let server = with(

@@ -2,7 +2,7 @@
 
 use crate::{assert_says, connect, outcome, stores, usual, with};
 
-const UNTRUSTED: &str = "no authority in the trust store has signed it";
+const UNTRUSTED: &str = "it is not signed by any CA in the trust store";
 
 #[tokio::test]
 async fn servers_and_clients_are_judged_alike() {
@@ -71,7 +71,7 @@ async fn a_client_without_a_certificate_gets_in_unless_one_is_required() {
     let client = with(usual(), "ssl.keystore.location", "");
     assert_says(
         &outcome(connect(&usual(), &client).await.0),
-        "the client showed no certificate",
+        "the client presented no certificate",
     );
     assert_eq!(
         connect(&with(usual(), "ssl.client.auth", "requested"), &client)

@@ -154,7 +154,7 @@ pub(super) fn unread(variables: &Variables) -> Option<String> {
 
     let set = set.join(", ");
     Some(format!(
-        "these variables are read only beside KAFKA_CFG_PROCESS_ROLES, and have no effect: {set}"
+        "these variables are read only if KAFKA_CFG_PROCESS_ROLES is set, so they have no effect: {set}"
     ))
 }
 
@@ -188,7 +188,7 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
         ),
         _ => {
             return Err(Error::new(format!(
-                "KAFKA_TLS_TYPE is {kind}; it is JKS or PEM"
+                "KAFKA_TLS_TYPE is {kind}; it must be JKS or PEM"
             )));
         }
     };
@@ -206,7 +206,7 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
             .map(PathBuf::from)
             .or_else(|| mounted(plan, &format!("certs/kafka.{file}")));
         let missing =
-            format!("a listener has TLS; mount kafka.{file} in /opt/bitnami/kafka/config/certs");
+            format!("a listener uses TLS; mount kafka.{file} in /opt/bitnami/kafka/config/certs");
         let path = path.ok_or_else(|| Error::new(missing))?;
         // The settings for PEM hold the file's text, and those for JKS its path.
         let value = if kind == "PEM" {
@@ -260,7 +260,7 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
     if is_of_controllers || is_of_brokers {
         let unset = || {
             Error::new(format!(
-                "the listener {listener} has SASL, so {setting} has to be set"
+                "the listener {listener} uses SASL, so {setting} must be set"
             ))
         };
         let mechanism = plan.get(setting).ok_or_else(unset)?.to_owned();
@@ -344,7 +344,7 @@ fn password(plan: &mut Plan, variables: &[&str]) -> String {
     }
 
     let warning = format!(
-        "{} is not set, so the public default password of Bitnami's image logs in",
+        "{} is not set, so the publicly known default password of Bitnami's image is accepted",
         variables[0]
     );
     if !plan.warnings.contains(&warning) {

@@ -61,7 +61,7 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
         None if is_only_voter && node.roles.controller => random_uuid().to_string(),
         None => {
             return Err(Error::new(
-                "set CLUSTER_ID to the same id on all nodes; klamm random-uuid makes one",
+                "set CLUSTER_ID to the same id on all nodes; klamm random-uuid generates one",
             ));
         }
     };
@@ -119,7 +119,7 @@ fn check_id(
     }
 
     let mismatch = format!(
-        "{} belongs to cluster {stored}, and {variable} is {given}",
+        "{} belongs to cluster {stored}, but {variable} is {given}",
         folder.display()
     );
     if plan.is_bitnami || plan.keeps_stored_id {
@@ -128,7 +128,7 @@ fn check_id(
         } else {
             "Confluent's"
         };
-        tracing::warn!("{mismatch}; the stored id counts, as in {image} image");
+        tracing::warn!("{mismatch}; using the stored id, as {image} image does");
         return Ok(());
     }
     Err(Error::new(format!(

@@ -109,7 +109,7 @@ pub fn warn_of_unread_variables(remedy: &str) {
 
 /// Logins find their JAAS file through `KAFKA_OPTS`, and a running program cannot safely set a variable.
 fn start_again_with_jaas(file: &Path) -> Result<(), Error> {
-    let failed = || format!("cannot start again with the JAAS file {}", file.display());
+    let failed = || format!("cannot restart with the JAAS file {}", file.display());
     let before = std::env::var("KAFKA_OPTS").unwrap_or_default();
     let mut again = std::process::Command::new(std::env::current_exe().context(failed)?);
     let mut arguments = std::env::args_os();

@@ -102,7 +102,7 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
     let (with_data, empty): (Vec<_>, Vec<_>) = others.partition(|other| has_data(other));
     let unused = |other: &&PathBuf| {
         format!(
-            "{} has the data of a node, and log.dirs does not name it",
+            "{} contains a node's data, but is not listed in log.dirs",
             other.display()
         )
     };
@@ -122,12 +122,12 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
     for folder in used {
         let place = match mounts.backing(folder) {
             Backing::Volume => continue,
-            Backing::Container => "on no volume",
+            Backing::Container => "not on a volume",
             Backing::Memory => "in memory",
             Backing::Anonymous => "on an anonymous volume",
         };
         warnings.push(format!(
-            "the data in {} is {place} and ends with this container; {remedy}",
+            "the data in {} is {place} and will be lost with this container; {remedy}",
             folder.display()
         ));
     }
@@ -158,7 +158,7 @@ pub(super) fn check_writable(folders: &[PathBuf]) -> Result<(), Error> {
                     format!("mount a volume at {}", folder.display())
                 }
                 // The owner is root, and the container should not run as root.
-                0 => format!("give the folder to user {own} with chown"),
+                0 => format!("make user {own} the directory's owner with chown"),
                 _ => {
                     format!("it belongs to user {owner}, so run the container with `user: {owner}`")
                 }
@@ -243,7 +243,7 @@ mod tests {
         assert!(
             warn("data", "/etc/kafka/secrets")
                 .concat()
-                .contains("on no volume")
+                .contains("not on a volume")
         );
     }
 
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(data_folder(true, &Mounts::parse(""), root.path()), old);
         let elsewhere = warnings(&[root.path().join("new")], &Mounts::parse(""), root.path());
         assert!(
-            elsewhere[0].contains("kafka-logs has the data of a node"),
+            elsewhere[0].contains("kafka-logs contains a node's data"),
             "{elsewhere:?}"
         );
     }

@@ -143,7 +143,8 @@ fn fault(new: NewFault) -> Result<Fault, Error> {
         (EffectName::LoseResponse, None, None) => Fault::lose_response(),
         (EffectName::Disconnect, None, None) => Fault::disconnect(),
         _ => {
-            let rule = "the effect error needs the field error, delay needs delay_ms, and no other effect takes them";
+            let rule = "the error effect requires the field error, the delay effect requires delay_ms, and no other \
+                effect accepts them";
             return Err(Error::Invalid(rule.to_owned()));
         }
     };
@@ -166,7 +167,7 @@ fn find(faults: &Faults, id: &str) -> Result<Injected, Refusal> {
 
 fn wait(fault: &Injected, wait: &Wait) -> Result<Value, Refusal> {
     if wait.timeout_ms > WAIT_MS_MAX {
-        return Err(Error::Invalid(format!("a wait takes at most {WAIT_MS_MAX} ms")).into());
+        return Err(Error::Invalid(format!("timeout_ms must be at most {WAIT_MS_MAX}")).into());
     }
     fault.wait(Duration::from_millis(wait.timeout_ms))?;
     Ok(shown(fault))

@@ -36,14 +36,15 @@ struct Api {
 impl Port {
     /// Listens on `HOST:PORT`.
     pub fn bind(address: &str) -> Result<Self, Error> {
-        let failed = || format!("the API of faults cannot listen on {address}");
+        let failed = || format!("the fault injection API cannot listen on {address}");
         let socket = TcpListener::bind(address).context(failed)?;
         socket.set_nonblocking(true).context(failed)?;
 
         let address = socket.local_addr().context(failed)?;
         if !address.ip().to_canonical().is_loopback() {
             tracing::warn!(
-                "faults are turned on: anybody who reaches {address} can break this node without a login"
+                "fault injection is enabled: anyone who can reach {address} can disrupt this node without \
+                 authentication"
             );
         }
         Ok(Self { socket, address })
@@ -57,7 +58,7 @@ impl Port {
     /// Serves the API on the current runtime, until the future is dropped.
     pub async fn serve(self, faults: Faults) -> Result<Infallible, Error> {
         let socket = tokio::net::TcpListener::from_std(self.socket)
-            .context(|| "the API of faults cannot serve".to_owned())?;
+            .context(|| "cannot start the fault injection API".to_owned())?;
         let api = Arc::new(Api {
             faults,
             guard: Guard::new(&[], &[]),

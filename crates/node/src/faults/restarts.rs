@@ -142,7 +142,7 @@ impl Runs {
             let stop = Box::pin(async { _ = stopped.await });
             process::run(loaded, log_level, stop, Box::new(when_serving))
         });
-        let lost = || "the node ended without a reason".to_owned();
+        let lost = || "the node exited unexpectedly".to_owned();
         let waiting = tokio::select! {
             ended = &mut running => return ended.context(lost)?.map(|()| None),
             waiting = self.next_change(NodeState::Serving) => waiting,
@@ -193,7 +193,7 @@ impl OnlyNode {
 
         let (reached, answer) = oneshot::channel();
         let _ = self.orders.send(Order { state, reached });
-        let ended = |_| klamm_faults::Error::Failed(format!("node {id} has ended; see its log"));
+        let ended = |_| klamm_faults::Error::Failed(format!("node {id} has exited; see its log"));
         answer.blocking_recv().map_err(ended)
     }
 }

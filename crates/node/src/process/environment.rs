@@ -14,7 +14,7 @@ use crate::error::{Context, Error};
 /// set 1024, which a thousand connections use up.
 pub fn raise_open_files_limit() {
     if let Err(error) = klamm_system::descriptors::raise_limit() {
-        tracing::warn!("the limit of open files (ulimit -n) cannot be raised: {error}");
+        tracing::warn!("cannot raise the open file limit (ulimit -n): {error}");
     }
 }
 

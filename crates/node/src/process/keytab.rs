@@ -37,12 +37,12 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
         _ => {
             let keytabs = keytabs.join(", ");
             return Err(Error::new(format!(
-                "a node has one keytab, and its login modules name {keytabs}; merge them with ktutil"
+                "a node can use only one keytab, but its login modules specify {keytabs}; merge them with ktutil"
             )));
         }
     };
 
-    let failed = || format!("cannot start again with the keytab {keytab}");
+    let failed = || format!("cannot restart with the keytab {keytab}");
     let mut again = Command::new(env::current_exe().context(failed)?);
     // The keytab serves both to accept logins and to log in to other nodes. Tickets are cached in memory.
     let variables = [

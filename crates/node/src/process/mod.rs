@@ -98,7 +98,7 @@ pub(crate) fn run_with_progress(
 
     let result = result
         .recv()
-        .unwrap_or_else(|_| Err(Error::new("the broker ended without a reason")));
+        .unwrap_or_else(|_| Err(Error::new("the broker exited unexpectedly")));
     threads.stop();
     result
 }

@@ -17,7 +17,7 @@ use self::variables::Variables;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Bytes of an answer that are read. It holds only a count and a message.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-const ADVICE: &str = "the endpoint must take OTLP over HTTP, usually on port 4318";
+const ADVICE: &str = "the endpoint must accept OTLP over HTTP, usually on port 4318";
 
 /// The export that the environment asks for.
 pub(crate) struct Export {
@@ -104,7 +104,7 @@ async fn send(endpoint: Option<Endpoint>, body: impl Fn() -> Option<Vec<u8>>) {
         let Some(body) = body() else { continue };
         let failure = endpoint.post(body).await.err();
         if !was_failing && let Some(error) = &failure {
-            tracing::warn!("the OpenTelemetry export fails: {error}");
+            tracing::warn!("the OpenTelemetry export failed: {error}");
         }
         was_failing = failure.is_some();
     }
@@ -146,7 +146,7 @@ impl Endpoint {
             // These are the statuses that OTLP allows a client to retry.
             let is_busy = matches!(status.as_u16(), 429 | 502..=504);
             if !is_busy || pause >= deadline.saturating_duration_since(Instant::now()) {
-                return Err(format!("the collector answers {status}; {ADVICE}"));
+                return Err(format!("the collector returned {status}; {ADVICE}"));
             }
             tokio::time::sleep(pause).await;
             backoff *= 2;

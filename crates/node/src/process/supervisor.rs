@@ -101,12 +101,12 @@ pub(crate) fn answer(caller: &UnixStream, problems: &[String]) {
 pub fn check_health() -> Result<(), Error> {
     let unset = || {
         Error::new(format!(
-            "{HEALTH_VARIABLE} is not set; set it to one path here and for the node"
+            "{HEALTH_VARIABLE} is not set; set it to the same path for this command and for the node"
         ))
     };
     let path = health_path().ok_or_else(unset)?;
-    let answer =
-        ask(&path).context(|| format!("the node is not ready: no answer on {}", path.display()))?;
+    let answer = ask(&path)
+        .context(|| format!("the node is not ready: no response on {}", path.display()))?;
     if answer == READY {
         Ok(())
     } else {

@@ -131,7 +131,7 @@ impl OfNode {
         match Server::bind(self.config.clone()) {
             Err(ServerError::Listen(address, error)) if error.kind() == ErrorKind::AddrInUse => {
                 note(&format!(
-                    "{address} is taken, so the console takes another port"
+                    "{address} is already in use, so the console will use another port"
                 ));
                 self.config.listener = format!(
                     "{}0",
@@ -150,7 +150,7 @@ fn spawn(server: Result<Server, ServerError>, node: Option<Observer>) -> Option<
     let reporter = Reporter::new("console", node);
     let server = server
         .inspect_err(|error| reporter.fails(error))
-        .inspect_err(|error| tracing::error!("{error}; going on without the console"))
+        .inspect_err(|error| tracing::error!("{error}; continuing without the console"))
         .ok()?;
     Some(Running::spawn(
         "the console",
@@ -170,7 +170,7 @@ pub async fn serve(server: Server) -> Result<(), Error> {
     match server
         .serve()
         .await
-        .context(|| "the console cannot serve".to_owned())? {}
+        .context(|| "the console has failed".to_owned())? {}
 }
 
 /// Returns the mechanisms in a list with commas that take a password.
@@ -219,11 +219,11 @@ fn choose_listener(loaded: &Loaded) -> Result<(&Listener, Access), Error> {
     chosen.and_then(|(listener, access)| Some((listener, access?))).ok_or_else(|| {
         let (mechanism, others) = match openid {
             Some(_) => ("OAUTHBEARER", ""),
-            None => ("PLAIN or SCRAM", " or an open one"),
+            None => ("PLAIN or SCRAM", "PLAIN or SCRAM"),
         };
         Error::new(format!(
-            "the console needs a broker listener with {mechanism} and without client certificates; name \
-             such a listener{others} in {BROKER_LISTENER}, or run klamm console"
+            "the console needs a broker listener with {mechanism} and without client certificates; set such a \
+             listener{others} in {BROKER_LISTENER}, or run klamm console"
         ))
     })
 }

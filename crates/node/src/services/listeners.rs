@@ -61,7 +61,7 @@ pub(super) fn listener_of_callers<'l>(
     });
     chosen.filter(|listener| rank(listener) != UNUSABLE).ok_or_else(|| {
         let needed = "a broker listener with PLAIN, SCRAM or OAUTHBEARER and without client certificates";
-        Error::new(format!("{setting} has to name {needed}, or an open one"))
+        Error::new(format!("{setting} must name {needed}, or one without authentication"))
     })
 }
 
@@ -115,7 +115,7 @@ pub(super) fn with_own_login(
         let section = format!("{}.KafkaServer", listener.name.to_lowercase());
         let completed =
             JavaOptions::of_process().complete(&mut own, &[&section, "KafkaServer"], mechanism);
-        completed.context(|| "the node's own login".to_owned())?;
+        completed.context(|| "the node's own credentials".to_owned())?;
     }
 
     Ok(prefixed(

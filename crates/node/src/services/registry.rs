@@ -124,7 +124,7 @@ impl OfNode {
             if !listener.protocol.has_sasl() {
                 let remedy = format!("or set {AUTHORIZATION}=none in klamm.registry.config.file");
                 return Err(Error::new(format!(
-                    "{CALLERS} has to name a listener with SASL; {remedy}"
+                    "{CALLERS} must name a listener with SASL; {remedy}"
                 )));
             }
             settings.extend(listeners::without_login(layers, listener, "klamm.callers."));
@@ -134,7 +134,7 @@ impl OfNode {
             settings.push((AUTHORIZATION.to_owned(), "acls".to_owned()));
         } else if !has_own_users && text(layers, "authorizer.class.name").is_some() {
             tracing::warn!(
-                "the schema registry checks no rights, although the broker has ACLs; see {CALLERS}"
+                "the schema registry does not check permissions, although the broker has ACLs; see {CALLERS}"
             );
         }
 

@@ -52,7 +52,7 @@ impl Running {
         reporter.works();
         std::thread::spawn(move || {
             if let Err(error) = block_on(pin!(serve(stopped))) {
-                tracing::error!("{error}; the broker goes on without {name}");
+                tracing::error!("{error}; the broker continues without {name}");
                 reporter.fails(&error);
             }
         });

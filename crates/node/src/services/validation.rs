@@ -32,7 +32,7 @@ pub(super) fn connect_configured(slot: &SchemasSlot, layers: &Layers) {
     match urls.split(',').map(|url| client(layers, url)).collect() {
         Ok(nodes) => connect(slot, nodes),
         Err(problem) => {
-            tracing::error!("{problem}; topics that validate schemas will take no records")
+            tracing::error!("{problem}; topics that validate schemas will reject all records")
         }
     }
 }
@@ -64,7 +64,7 @@ pub fn connect(slot: &SchemasSlot, nodes: Vec<Client>) {
         .spawn(|| block_on(std::pin::pin!(serve)))
     {
         Ok(_) => slot.fill(Arc::new(Lookups(sender))),
-        Err(error) => tracing::error!("the thread that looks schemas up cannot start: {error}"),
+        Err(error) => tracing::error!("cannot start the schema lookup thread: {error}"),
     }
 }
 
@@ -137,7 +137,7 @@ fn client(layers: &Layers, url: &str) -> Result<Client, String> {
             }
             _ => {
                 return Err(format!(
-                    "confluent.{kind}.credentials.source has to be {wanted}, with confluent.{name}"
+                    "confluent.{kind}.credentials.source must be {wanted}, with confluent.{name}"
                 ));
             }
         }

@@ -123,7 +123,7 @@ impl Agent {
             BrokerState::Running => return StatusCode::NO_CONTENT.into_response(),
             BrokerState::Starting if is_voting => return StatusCode::NO_CONTENT.into_response(),
             BrokerState::Starting => {
-                "the node is starting; its log says what it waits for".to_owned()
+                "the node is starting; its log shows what it is waiting for".to_owned()
             }
             BrokerState::Recovery { logs_left } => {
                 format!("the node is loading its logs; {logs_left} are left")

@@ -189,7 +189,7 @@ async fn get(client: &reqwest::Client, url: &str, token: &str) -> Result<Values,
         });
     }
 
-    let body = body.map_err(|_| Failure::Lasting("the answer is not JSON".to_owned()))?;
+    let body = body.map_err(|_| Failure::Lasting("the response is not JSON".to_owned()))?;
     let entries = body["data"].as_object().into_iter().flatten();
     Ok(entries
         .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
@@ -221,7 +221,8 @@ fn client() -> Result<reqwest::Client, String> {
 
 fn api_server() -> Result<String, String> {
     let variable = |name: &str| {
-        std::env::var(name).map_err(|_| format!("{name} is not set, as it is in every pod"))
+        std::env::var(name)
+            .map_err(|_| format!("{name} is not set; Kubernetes sets it in every pod"))
     };
     let host = variable("KUBERNETES_SERVICE_HOST")?;
     let port = variable("KUBERNETES_SERVICE_PORT")?;

@@ -27,12 +27,13 @@ pub(super) fn replace(
         .any(|value| value.contains("CERTS_STORE_PASSWORD"))
     {
         return Err(Error::new(
-            "this operator expects the image to make PKCS #12 stores; upgrade to Strimzi 1.0 or later",
+            "this operator expects the image to create PKCS #12 stores; upgrade to Strimzi 1.0 or later",
         ));
     }
     if has("client.quota.callback.class", "io.strimzi.") {
         return Err(Error::new(
-            "spec.kafka.quotas of type strimzi needs a Java plugin, so its limits would not act; use type kafka",
+            "spec.kafka.quotas of type strimzi needs a Java plugin, so its limits would not be enforced; use type \
+             kafka",
         ));
     }
     if written.contains_key("remote.log.storage.manager.class.name")

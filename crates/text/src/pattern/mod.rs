@@ -80,7 +80,7 @@ pub struct PatternError(String);
 pub enum MatchError {
     /// The match was given up, so it is unknown whether the text matches.
     #[error(
-        "the regular expression '{pattern}' was given up on a text of {text_bytes} bytes: {reason}"
+        "matching the regular expression '{pattern}' was aborted on an input of {text_bytes} bytes: {reason}"
     )]
     #[non_exhaustive]
     GivenUp {
@@ -104,7 +104,7 @@ impl Pattern {
     pub fn new(source: &str) -> Result<Self, PatternError> {
         if source.len() > PATTERN_BYTES_MAX {
             return Err(PatternError(format!(
-                "a regular expression has at most {PATTERN_BYTES_MAX} bytes"
+                "a regular expression must not exceed {PATTERN_BYTES_MAX} bytes"
             )));
         }
 
@@ -249,7 +249,7 @@ impl Pattern {
         let linear = &self.0.linear;
         if linear.needs_backtracking && text.len() > LOOK_AROUND_TEXT_BYTES_MAX {
             let reason = format!(
-                "a pattern that backtracks reads at most {LOOK_AROUND_TEXT_BYTES_MAX} bytes"
+                "a backtracking pattern can match at most {LOOK_AROUND_TEXT_BYTES_MAX} bytes"
             );
             return Err(self.given_up(text, reason));
         }

@@ -61,11 +61,17 @@ fn deleting_the_user_of_a_broker_needs_force_and_then_prevents_restarts() {
     let admin = admin(&site, &nodes[0]);
     admin.out("broker may-stop 2");
 
-    admin.assert_fails("user delete node2", "user node2 is the login of broker 2");
+    admin.assert_fails(
+        "user delete node2",
+        "user node2 is the inter-broker user of broker 2",
+    );
     admin.out("user delete node2 --force");
     until("the fresh login fails", || {
         let verdict = admin.run("broker may-stop 2", "");
-        verdict.code == 1 && verdict.err.contains("new logins of broker 2")
+        verdict.code == 1
+            && verdict
+                .err
+                .contains("broker 2 cannot authenticate new connections")
     });
     assert!(admin.run("doctor", "").out.contains("[node-login-fails]"));
 

@@ -51,7 +51,7 @@ fn errors_say_which_side_refused_what() {
         ),
         (
             "ssl.truststore.location=other/ca.pem",
-            "this client refused the server's certificate: no authority",
+            "this client refused the server's certificate: it is not signed by any CA",
         ),
         (
             "ssl.truststore.location=none.pem",
@@ -207,7 +207,7 @@ fn below_the_machines_roots_an_intermediate_keeps_the_limits_of_the_web() {
                 .unwrap(),
         );
         assert_eq!(
-            (run.code, run.out.contains("rules for public authorities")),
+            (run.code, run.out.contains("rules for public CAs")),
             (code, code == 1),
             "{run:?}"
         );

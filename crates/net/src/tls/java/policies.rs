@@ -51,7 +51,7 @@ impl<'c> Policies<'c> {
                 .is_some_and(|policies| policies.is_critical)
         {
             return Err(
-                "its certificate policies are critical and have qualifiers, which Java refuses too",
+                "its certificate policies are critical and have qualifiers, which Java also rejects",
             );
         }
 
@@ -59,7 +59,7 @@ impl<'c> Policies<'c> {
         let has_policy = !self.expected.is_empty();
         self.prepare(certificate, is_last).map_err(|_| UNREADABLE)?;
         if !has_policy && (was_required || (is_last && self.until_required == 0)) {
-            Err("it lacks a certificate policy that its authorities require")
+            Err("it lacks a certificate policy that its CAs require")
         } else {
             Ok(())
         }

@@ -69,18 +69,18 @@ impl Revocations {
         };
         if issuers.peek().is_some() && issuers.all(is_other) {
             return Err(format!(
-                "the revocation list of {name} is not signed by the trusted authority of that name"
+                "the revocation list of {name} is not signed by the trusted CA of that name"
             ));
         }
 
         if list.is_indirect {
             return Err(format!(
-                "the revocation list of {name} speaks for other authorities, which is not supported"
+                "the revocation list of {name} is an indirect CRL, which is not supported"
             ));
         }
         if let Some(due_s) = list.next_update_s.filter(|due_s| *due_s < now_s) {
             tracing::warn!(
-                "the revocation list of {name} was to be replaced by {}; it still counts",
+                "the revocation list of {name} was due for an update by {}; it is still being used",
                 date(due_s)
             );
         }

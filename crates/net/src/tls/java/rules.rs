@@ -69,7 +69,7 @@ pub(super) fn blame(path: &[&Certificate], at: usize, reason: impl Display) -> C
     match at {
         0 => refusal(reason),
         _ => refusal(format!(
-            "its authority {:?} is refused: {reason}",
+            "its CA {:?} was rejected: {reason}",
             path[at].subject.text
         )),
     }
@@ -100,7 +100,8 @@ fn check_same_issue(below: &Certificate, anchor: &Certificate) -> Result<(), &'s
     let is_other_serial = asn1::field(&named, 2).is_some_and(|named| named != anchor.serial);
     if is_other_key || (is_other_serial && anchor.is_version_3) {
         Err(
-            "it was issued again, and the certificate below it names the earlier one; trust that too",
+            "it was reissued, and the certificate below it refers to the earlier one; add that one to the trust \
+             store too",
         )
     } else {
         Ok(())
@@ -129,14 +130,14 @@ fn check_revocation(
         return Err(blame(
             path,
             at,
-            "an authority above it in the trust store is revoked",
+            "a CA above it in the trust store is revoked",
         ));
     }
     if !is_trusted && revocations.lacks_list_for(certificate) {
         return Err(blame(
             path,
             at,
-            "revocation lists are required, and there is none of its issuer",
+            "revocation lists are required, but there is none from its issuer",
         ));
     }
     Ok(())
@@ -182,7 +183,7 @@ fn check_extensions(certificate: &Certificate) -> Result<(), String> {
                 .map(|id| format!(" {id}"))
                 .unwrap_or_default();
             Err(format!(
-                "its extension{id} is critical, and not one that Java or Klamm acts on"
+                "its extension{id} is critical, and is not supported by Java or Klamm"
             ))
         }
     }

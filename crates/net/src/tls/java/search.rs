@@ -103,9 +103,8 @@ impl<'c, 'r> Search<'c, 'r> {
                 continue;
             }
             if self.path.len() > INTERMEDIATES_MAX {
-                self.refusal.get_or_insert(refusal(
-                    "its chain has more than six intermediate authorities",
-                ));
+                self.refusal
+                    .get_or_insert(refusal("its chain has more than six intermediate CAs"));
                 return false;
             }
 
@@ -141,9 +140,7 @@ impl<'c, 'r> Search<'c, 'r> {
 
         self.signatures += 1;
         if self.signatures > SIGNATURES_MAX {
-            return Err(refusal(
-                "too many authorities have the names of its issuers",
-            ));
+            return Err(refusal("too many CAs have the same names as its issuers"));
         }
 
         if self.path[at]
@@ -165,7 +162,7 @@ impl<'c, 'r> Search<'c, 'r> {
         match self.path[at].authorities_below_max() {
             None => Err("it lacks CA:TRUE, so it may not sign certificates".to_owned()),
             Some(limit) if below > limit => Err(format!(
-                "it allows {limit} authorities below it, not {below}"
+                "its path length constraint allows {limit} CAs below it, not {below}"
             )),
             Some(_) => Ok(()),
         }

@@ -166,7 +166,7 @@ impl PublicKey {
             (ELLIPTIC, Some("1.2.840.10045.3.1.7")) => KeyKind::Elliptic(Curve::P256),
             (ELLIPTIC, Some("1.3.132.0.34")) => KeyKind::Elliptic(Curve::P384),
             (ELLIPTIC, Some("1.3.132.0.35")) => KeyKind::Elliptic(Curve::P521),
-            (ELLIPTIC, _) => KeyKind::Unsupported("on another curve".to_owned()),
+            (ELLIPTIC, _) => KeyKind::Unsupported("on an unsupported curve".to_owned()),
             (ED25519, _) => KeyKind::Ed25519,
             ("1.3.101.113", _) => KeyKind::Unsupported("Ed448".to_owned()),
             ("1.2.840.10040.4.1", _) => KeyKind::Unsupported("DSA".to_owned()),
@@ -203,9 +203,9 @@ impl PublicKey {
     /// Checks that the key can also sign a handshake.
     pub(crate) fn check_for_handshakes(&self) -> Result<(), String> {
         match self.kind {
-            KeyKind::Pss(_) => Err(
-                "its key is for RSA-PSS alone, which is supported only in authorities".to_owned(),
-            ),
+            KeyKind::Pss(_) => {
+                Err("its key is restricted to RSA-PSS, which is supported only for CAs".to_owned())
+            }
             _ => self.check(),
         }
     }

@@ -62,7 +62,7 @@ const REASONS: [(&str, &str); 21] = [
     ),
     (
         "unrecognized critical extension",
-        "is critical, and not one",
+        "is critical, and is not supported",
     ),
     ("NotAfter", "expired"),
     ("NotBefore", "not valid yet"),
@@ -70,13 +70,10 @@ const REASONS: [(&str, &str); 21] = [
     ("No installed provider supports this key", UNTRUSTED),
     ("unable to find valid certification path", UNTRUSTED),
     ("Path does not chain", UNTRUSTED),
-    ("Path does not chain", "it was issued again"),
+    ("Path does not chain", "it was reissued"),
     ("TrustAnchor with subject \"CN=root-no-authority", UNTRUSTED),
     ("No subject alternative DNS name", "not valid for name"),
-    (
-        "pathLenConstraint",
-        "it allows 0 authorities below it, not 1",
-    ),
+    ("pathLenConstraint", "allows 0 CAs below it, not 1"),
     ("keyCertSign", "lacks keyCertSign"),
     ("this is not a CA", "lacks CA:TRUE"),
     ("Netscape cert type", "Netscape certificate type"),
@@ -87,7 +84,7 @@ const REASONS: [(&str, &str); 21] = [
     ("MD5withRSA", "MD5, which is too weak"),
     ("digital signatures", "lacks digitalSignature"),
 ];
-const UNTRUSTED: &str = "no authority in the trust store has signed it";
+const UNTRUSTED: &str = "it is not signed by any CA in the trust store";
 
 pub(crate) fn path(file: &str) -> String {
     format!("{}/tests/tls/java/{file}", env!("CARGO_MANIFEST_DIR"))

@@ -64,7 +64,7 @@ impl Plan {
         if let Some(name) = variables.names().find(|name| name.ends_with("_COMMAND")) {
             let setting = name.trim_end_matches("_COMMAND");
             return Err(Error::new(format!(
-                "{name} is a shell command, and Klamm runs none; set {setting}"
+                "{name} is a shell command, which Klamm does not run; set {setting}"
             )));
         }
 
@@ -103,7 +103,7 @@ impl Plan {
         let of_java = plan.variables.of_java().join(", ");
         if !of_java.is_empty() {
             plan.warnings.push(format!(
-                "Klamm has no JVM, JMX or Log4j for these to tune: {of_java}"
+                "Klamm has no JVM, JMX or Log4j, so these variables have no effect: {of_java}"
             ));
         }
 
@@ -288,7 +288,7 @@ impl Plan {
                 let file = file.display();
                 let unread = unread.join(", ");
                 self.warnings.push(format!(
-                    "{file} is mounted, so as in Bitnami's image these are not read: {unread}"
+                    "{file} is mounted, so these variables are ignored, as in Bitnami's image: {unread}"
                 ));
             }
             self.is_bitnami = true;
@@ -347,7 +347,7 @@ impl Plan {
             if !is_needed && (self.get(name).is_some() || !path.exists()) {
                 if self.get(name).is_none() {
                     self.warnings.push(format!(
-                        "{variable} has no effect: it names no file in /{SECRETS}"
+                        "{variable} has no effect: no such file in /{SECRETS}"
                     ));
                 }
                 continue;

@@ -288,7 +288,7 @@ fn a_controller_that_other_hosts_reach_gets_no_protocol_by_default() {
     let variables =
         "KAFKA_ADVERTISED_LISTENERS=SASL_PLAINTEXT://k:1 KAFKA_CONTROLLER_QUORUM_VOTERS=1@k:9093";
     assert!(
-        refusal(variables).contains("does not say what it speaks"),
+        refusal(variables).contains("defines no security protocol for it"),
         "{}",
         refusal(variables)
     );

@@ -150,7 +150,7 @@ impl Variables {
 
         builder
             .build()
-            .map_err(|error| format!("cannot make an HTTP client: {error}"))
+            .map_err(|error| format!("cannot create an HTTP client: {error}"))
     }
 
     fn sampling(&self) -> Result<Sampling, String> {

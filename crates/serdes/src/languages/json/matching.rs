@@ -286,7 +286,7 @@ mod tests {
         assert!(
             check(negated, &"a".repeat(60))
                 .unwrap_err()
-                .contains("was given up")
+                .contains("was aborted")
         );
     }
 }
