@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use klamm_records::{BatchBuilder, NO_PARTITION_LEADER_EPOCH};
 
-use crate::consumer::Unread;
+use crate::consumer::UnreadRecords;
 use crate::{ConsumerRecord, ProducerRecord, Records, TopicPartition};
 
 impl ConsumerRecord {
@@ -33,7 +33,7 @@ impl ConsumerRecord {
         let partition = TopicPartition::new(record.topic, record.partition.unwrap_or(0));
         let batch = Records::read(partition, &frame, 0..frame.len(), offset, None).ok();
         // No position has the version 0, so this record's offset cannot be stored.
-        let record = batch.and_then(|batch| Unread::new(batch).ok()?.take(0));
+        let record = batch.and_then(|batch| UnreadRecords::new(batch).ok()?.take(0));
         record.expect("the record fits into a batch")
     }
 }

@@ -12,9 +12,9 @@ use klamm_embedded::Broker;
 use crate::waits::soon;
 
 /// Leads the name `bootstrap` to the broker on this port, and refuses all other ports.
-struct Moving(AtomicU16);
+struct MovingBootstrap(AtomicU16);
 
-impl Network for Moving {
+impl Network for MovingBootstrap {
     fn listen(
         &self,
         address: SocketAddr,
@@ -44,7 +44,7 @@ impl Network for Moving {
 #[tokio::test]
 async fn clients_go_on_with_a_cluster_that_replaces_theirs_under_other_addresses() {
     let brokers = [Broker::start(), Broker::start()];
-    let network = Arc::new(Moving(AtomicU16::new(brokers[0].port())));
+    let network = Arc::new(MovingBootstrap(AtomicU16::new(brokers[0].port())));
     let producer = Producer::with_network(
         ProducerConfig::new("bootstrap:9092").unwrap(),
         network.clone(),

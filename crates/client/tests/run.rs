@@ -367,10 +367,10 @@ async fn a_waiting_retry_does_not_block_its_key_in_another_topic() {
 
 #[tokio::test]
 async fn a_waiting_retry_occupies_no_slot_and_blocks_only_what_the_order_requires() {
-    type Ordered = fn(Run) -> Run;
+    type SetOrder = fn(Run) -> Run;
     // In both partitions, offsets 0 and 2 have the same key.
     let broker = filled(2, &keys(4, 2)).await;
-    let cases: [(&str, Ordered, &[i64]); 3] = [
+    let cases: [(&str, SetOrder, &[i64]); 3] = [
         ("partition", |run| run, &[0, 0]),
         ("key", Run::ordered_by_key, &[0, 0, 1, 1, 3, 3]),
         ("none", Run::unordered, &[0, 0, 1, 1, 2, 2, 3, 3]),

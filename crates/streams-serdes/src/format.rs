@@ -23,12 +23,12 @@ pub(crate) trait Format<T>: Send + Sync + 'static {
 
 /// For types of the crate `serde`, which are read with their writer's schema and resolved against their own.
 #[derive(Default)]
-pub(crate) struct Reflected {
+pub(crate) struct ReflectedFormat {
     /// Set at the first read; to `None` if the serde's own schema cannot be used.
     reader: OnceLock<Option<ReaderSchema>>,
 }
 
-impl Reflected {
+impl ReflectedFormat {
     /// A serde that only reads has never needed a valid schema, so one without it goes on reading.
     fn reader(&self, access: &Access, own: &Schema) -> Result<Option<&ReaderSchema>, SerdeError> {
         if let Some(reader) = self.reader.get() {
@@ -56,7 +56,7 @@ impl Reflected {
     }
 }
 
-impl<T: Serialize + DeserializeOwned> Format<T> for Reflected {
+impl<T: Serialize + DeserializeOwned> Format<T> for ReflectedFormat {
     fn write(&self, serializer: &Serializer, value: &T) -> Result<Vec<u8>, Error> {
         serializer.serialize(value)
     }
@@ -71,11 +71,11 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Reflected {
 }
 
 /// For Protobuf messages. The writer's schema only tells which message a record holds.
-pub(crate) struct Generated {
+pub(crate) struct GeneratedFormat {
     pub message: String,
 }
 
-impl<M: prost::Message + Default> Format<M> for Generated {
+impl<M: prost::Message + Default> Format<M> for GeneratedFormat {
     fn adapt(&self, serializer: Serializer) -> Result<Serializer, Error> {
         serializer.with_message(&self.message)
     }

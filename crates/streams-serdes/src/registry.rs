@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::access::Access;
-use crate::format::{Format, Generated, Reflected};
+use crate::format::{Format, GeneratedFormat, ReflectedFormat};
 use crate::serde::RegistrySerde;
 
 /// A schema registry for the serdes of a topology. Clones share connections and fetched schemas.
@@ -103,7 +103,7 @@ impl Registry {
     ) -> SharedSerde<M> {
         self.shared(
             schema,
-            Generated {
+            GeneratedFormat {
                 message: message.to_owned(),
             },
         )
@@ -115,7 +115,7 @@ impl Registry {
         &self,
         schema: Schema,
     ) -> SharedSerde<T> {
-        self.shared(schema, Reflected::default())
+        self.shared(schema, ReflectedFormat::default())
     }
 
     fn shared<T>(&self, schema: Schema, format: impl Format<T>) -> SharedSerde<T> {

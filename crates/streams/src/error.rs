@@ -215,9 +215,9 @@ impl Error for TaskError {
 
 /// An error on its way up from a processor. Any error turns into one with `?`; the processing error
 /// handler decides what becomes of it.
-pub struct ProcessError(Box<Raised>);
+pub struct ProcessError(Box<ErrorOrigin>);
 
-pub(crate) enum Raised {
+pub(crate) enum ErrorOrigin {
     /// No handler has seen this error yet. The first field is the name of its type.
     Here(&'static str, BoxError),
     /// A handler decided to fail the task.
@@ -226,12 +226,12 @@ pub(crate) enum Raised {
 
 impl ProcessError {
     pub(crate) fn fatal(error: TaskError) -> Self {
-        Self(Box::new(Raised::Fatal(error)))
+        Self(Box::new(ErrorOrigin::Fatal(error)))
     }
 
     /// An error that is already boxed.
     pub fn from_boxed(error: BoxError) -> Self {
-        Self(Box::new(Raised::Here("error", error)))
+        Self(Box::new(ErrorOrigin::Here("error", error)))
     }
 
     /// An error that `?` cannot convert, because it is no [`Error`]: an `anyhow::Error`, a [`BoxError`] or a text.
@@ -248,7 +248,7 @@ impl ProcessError {
         Self::from_boxed(error.into())
     }
 
-    pub(crate) fn into_raised(self) -> Raised {
+    pub(crate) fn into_raised(self) -> ErrorOrigin {
         *self.0
     }
 }
@@ -262,8 +262,8 @@ impl fmt::Debug for ProcessError {
 impl fmt::Display for ProcessError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.0 {
-            Raised::Here(_, error) => write!(f, "{error}"),
-            Raised::Fatal(error) => write!(f, "{error}"),
+            ErrorOrigin::Here(_, error) => write!(f, "{error}"),
+            ErrorOrigin::Fatal(error) => write!(f, "{error}"),
         }
     }
 }
@@ -272,7 +272,7 @@ impl fmt::Display for ProcessError {
 // have written against the released one.
 impl<E: Error + Send + Sync + 'static> From<E> for ProcessError {
     fn from(error: E) -> Self {
-        Self(Box::new(Raised::Here(
+        Self(Box::new(ErrorOrigin::Here(
             std::any::type_name::<E>(),
             Box::new(error),
         )))

@@ -53,13 +53,13 @@ struct Hold {
 }
 
 /// Blocks at the value `old` until it is released, and forwards all other values.
-struct Holding {
+struct BlockingProcessor {
     hold: Arc<Hold>,
     /// Whether the task fails right after the commit that follows.
     crashes: bool,
 }
 
-impl Processor<String, String> for Holding {
+impl Processor<String, String> for BlockingProcessor {
     type Key = String;
     type Value = String;
 
@@ -97,7 +97,7 @@ fn holding(hold: &Arc<Hold>, crashes: bool) -> Topology {
     let hold = hold.clone();
     topology(|lines| {
         lines
-            .process(move || Holding {
+            .process(move || BlockingProcessor {
                 hold: hold.clone(),
                 crashes,
             })

@@ -92,9 +92,9 @@ async fn a_saved_store_does_not_bring_back_a_row_whose_tombstone_has_expired() -
 
 /// A wall clock that is ahead by so many milliseconds.
 #[derive(Default)]
-struct Ahead(AtomicI64);
+struct SkewedClock(AtomicI64);
 
-impl Environment for Ahead {
+impl Environment for SkewedClock {
     fn now_ms(&self) -> i64 {
         UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 + self.0.load(Ordering::Relaxed)
     }
@@ -106,7 +106,7 @@ async fn a_standby_that_was_away_for_longer_than_tombstones_last_is_restored_fro
     const TWO_DAYS_MS: i64 = 2 * 24 * 60 * 60 * 1000;
     let (stage, clock, restored) = (
         Stage::new().await?,
-        Arc::new(Ahead::default()),
+        Arc::new(SkewedClock::default()),
         Arc::new(AtomicUsize::new(0)),
     );
     let settings = [

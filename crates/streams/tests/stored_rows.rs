@@ -57,9 +57,9 @@ impl Serde<String> for ReadWith {
 }
 
 /// Never writes the same bytes twice, like encryption with a nonce.
-struct Salted;
+struct SaltedSerde;
 
-impl Serde<String> for Salted {
+impl Serde<String> for SaltedSerde {
     fn serialize(&self, text: &String, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
         static SALT: AtomicU8 = AtomicU8::new(0);
         bytes.push(SALT.fetch_add(1, Ordering::Relaxed));
@@ -391,7 +391,7 @@ async fn an_unchanged_program_starts_with_lossy_keys_and_salted_values() -> Outc
     let lossy = ReadWith(|bytes| Ok(String::from_utf8_lossy(bytes).to_uppercase()));
     for key in [write_only, lossy].map(Arc::new) {
         let site = Site::with(&[("in", 1)]).await?;
-        let version = || concatenate(&site, key.clone(), Arc::new(Salted));
+        let version = || concatenate(&site, key.clone(), Arc::new(SaltedSerde));
         let mut expected = run(&site, version(), &[], "a").await?;
         for writer in WRITERS {
             writer.imitate(&site).await?;

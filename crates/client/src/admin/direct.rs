@@ -9,7 +9,7 @@ use super::Admin;
 use crate::cluster::Cluster;
 use crate::config::AdminConfig;
 use crate::connection::traffic::ClientKind;
-use crate::connection::{Buffers, Connection, Pending, Response};
+use crate::connection::{Buffers, Connection, InFlightRequest, Response};
 use crate::erased::erased;
 use crate::error::RequestError;
 
@@ -19,7 +19,7 @@ pub struct BrokerConnection(pub(crate) Connection);
 
 /// A request that is in flight.
 #[derive(Debug)]
-pub struct SentRequest(Pending);
+pub struct SentRequest(InFlightRequest);
 
 /// A response that is not decoded yet.
 #[derive(Debug)]

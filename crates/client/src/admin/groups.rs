@@ -170,7 +170,7 @@ erased!(
             group: &str,
             partitions: Option<&[TopicPartition]>,
         ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
-            self.fetch_group_offsets(group, None, partitions, offsets::Pending::Wait)
+            self.fetch_group_offsets(group, None, partitions, offsets::PendingOffsetPolicy::Wait)
                 .await
         }
 
@@ -183,7 +183,7 @@ erased!(
             partitions: &[TopicPartition],
         ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
             let committer = offsets::Committer::of(member);
-            let pending = offsets::Pending::Wait;
+            let pending = offsets::PendingOffsetPolicy::Wait;
             self.fetch_group_offsets(
                 &member.group_id,
                 Some(&committer),
@@ -337,7 +337,7 @@ impl Admin {
         group: &str,
         member: Option<&offsets::Committer>,
         partitions: Option<&[TopicPartition]>,
-        pending: offsets::Pending,
+        pending: offsets::PendingOffsetPolicy,
     ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
         let cluster = &self.cluster;
         let fetched = cluster.retrying(

@@ -32,14 +32,14 @@ pub(crate) enum CoordinatorType {
 type Key = (CoordinatorType, String);
 
 /// The coordinator's id, or the error code and message of a broker that names none.
-type Found = Result<i32, (ErrorCode, Option<String>)>;
+type LookupResult = Result<i32, (ErrorCode, Option<String>)>;
 
 /// The coordinators of one client, or of several that work together.
 #[derive(Debug, Default)]
-pub(super) struct Coordinators(Mutex<BTreeMap<Key, Known>>);
+pub(super) struct Coordinators(Mutex<BTreeMap<Key, CachedCoordinator>>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Known {
+enum CachedCoordinator {
     Trusted(i32),
     /// A request to it has failed.
     Doubted(i32),
@@ -49,13 +49,13 @@ impl Coordinators {
     /// Returns the coordinator to use: that of a look-up which was faster, or else this one.
     fn adopt(&self, key: Key, node: i32) -> i32 {
         let mut known = self.0.lock();
-        if let Some(Known::Trusted(earlier)) = known.get(&key) {
+        if let Some(CachedCoordinator::Trusted(earlier)) = known.get(&key) {
             return *earlier;
         }
         if known.len() >= KNOWN_MAX {
             known.pop_first();
         }
-        known.insert(key, Known::Trusted(node));
+        known.insert(key, CachedCoordinator::Trusted(node));
         node
     }
 
@@ -64,9 +64,9 @@ impl Coordinators {
             .0
             .lock()
             .get_mut(key)
-            .filter(|known| **known == Known::Trusted(node))
+            .filter(|known| **known == CachedCoordinator::Trusted(node))
         {
-            *known = Known::Doubted(node);
+            *known = CachedCoordinator::Doubted(node);
         }
     }
 }
@@ -167,14 +167,15 @@ erased!(
             let coordinators = self.coordinators.load_full();
             let entry = (kind, key.to_owned());
             let known = coordinators.0.lock().get(&entry).copied();
-            if let Some(Known::Trusted(node)) = known {
+            if let Some(CachedCoordinator::Trusted(node)) = known {
                 if self.has_broker(node).await? {
                     return Ok(node);
                 }
                 coordinators.doubt(&entry, node);
             }
 
-            let doubted = known.map(|(Known::Trusted(node) | Known::Doubted(node))| node);
+            let doubted = known
+                .map(|(CachedCoordinator::Trusted(node) | CachedCoordinator::Doubted(node))| node);
             match self.find_coordinator(kind, key, doubted).await? {
                 (_, Ok(node)) => Ok(coordinators.adopt(entry, node)),
                 (broker, Err((code, _))) => Err(RequestError::Refused {
@@ -191,7 +192,7 @@ erased!(
             kind: CoordinatorType,
             key: &str,
             doubted: Option<i32>,
-        ) -> Result<(BrokerName, Found), RequestError> {
+        ) -> Result<(BrokerName, LookupResult), RequestError> {
             let connection = self.any_broker_but(doubted).await?;
             let batched = connection.version_of(ApiKey::FindCoordinator)? >= FIRST_BATCHED_VERSION;
             let request = FindCoordinatorRequest {

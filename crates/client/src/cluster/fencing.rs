@@ -21,7 +21,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The latest question and its answer.
 #[derive(Default)]
-pub(super) struct Fencing {
+pub(super) struct FencingProbe {
     asked_at: Option<Instant>,
     /// The asked broker. It is asked again until it fails, so the client opens at most one more connection.
     witness: Option<i32>,
@@ -77,7 +77,7 @@ impl Cluster {
         !fencing.serving.is_empty() && !fencing.serving.contains(&silent)
     }
 
-    fn choose_witness(&self, fencing: &Fencing, silent: i32) -> Option<i32> {
+    fn choose_witness(&self, fencing: &FencingProbe, silent: i32) -> Option<i32> {
         let metadata = self.metadata();
         let mut others = metadata.brokers.keys().copied().filter(|id| *id != silent);
         // Starting after the silent broker spreads the questions of a cluster's clients.

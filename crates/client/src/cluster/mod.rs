@@ -24,7 +24,7 @@ use self::any::Turn;
 pub(crate) use self::controller::CONTROLLER_ENDPOINTS;
 use self::coordinators::Coordinators;
 pub(crate) use self::coordinators::{Coordinator, CoordinatorType};
-use self::fencing::Fencing;
+use self::fencing::FencingProbe;
 pub use self::metadata::{Broker, Partition, Topic};
 pub(crate) use self::metadata::{Metadata, NamedLeader};
 use self::outage::Outage;
@@ -80,7 +80,7 @@ pub(crate) struct Cluster {
     refreshing: tokio::sync::Mutex<()>,
     turn: Turn,
     coordinators: ArcSwap<Coordinators>,
-    fencing: tokio::sync::Mutex<Fencing>,
+    fencing: tokio::sync::Mutex<FencingProbe>,
     outage: Outage,
     troubles: Arc<Troubles>,
 }

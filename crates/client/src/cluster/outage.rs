@@ -13,10 +13,10 @@ use crate::error::ConnectError;
 
 /// Whether every address refuses at the moment.
 #[derive(Debug, Default)]
-pub(super) struct Outage(Mutex<Option<Refused>>);
+pub(super) struct Outage(Mutex<Option<RejectionStreak>>);
 
 #[derive(Debug)]
-struct Refused {
+struct RejectionStreak {
     since: Instant,
     /// The errors of the addresses; empty once they are logged.
     answers: Vec<ConnectError>,
@@ -31,7 +31,7 @@ impl Outage {
         if !answers.iter().all(is_refusal) {
             *refused = None;
         } else if refused.is_none() {
-            *refused = Some(Refused {
+            *refused = Some(RejectionStreak {
                 since: Instant::now(),
                 answers,
             });

@@ -32,7 +32,7 @@ use self::request_frame::RequestFrame;
 pub(crate) use self::security::SecurityCache;
 pub(crate) use self::silence::Membership;
 use self::silence::{SILENCE_MAX, until_fenced};
-use self::task::Outgoing;
+use self::task::QueuedRequest;
 use self::throttle::Throttle;
 use self::traffic::{ClientKind, Meter};
 pub(crate) use self::trouble::Troubles;
@@ -55,7 +55,7 @@ struct ConnectionShared {
     versions: Versions,
     client_id: String,
     timeout: Duration,
-    requests: mpsc::Sender<Outgoing>,
+    requests: mpsc::Sender<QueuedRequest>,
     /// Until when the broker has muted the connection for exceeding a quota (KIP-219).
     throttle: Throttle,
     /// The client's failing addresses. A failure that lasts is logged, and an answer ends it.
@@ -77,7 +77,7 @@ impl Drop for TaskGuard {
 
 /// A request that has been queued, and what its response is read with.
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct InFlightRequest {
     connection: Connection,
     api: ApiKey,
     version: i16,
@@ -233,7 +233,7 @@ impl Connection {
         request: &R,
         version: i16,
         timeout: Duration,
-    ) -> Result<Pending, RequestError> {
+    ) -> Result<InFlightRequest, RequestError> {
         self.enqueue_with(request, version, Some(timeout), Buffers::default())
             .await
     }
@@ -251,7 +251,7 @@ impl Connection {
         version: i16,
         response_within: Option<Duration>,
         buffers: Buffers,
-    ) -> Result<Pending, RequestError> {
+    ) -> Result<InFlightRequest, RequestError> {
         let mut writer = Writer::appending_to(Vec::with_capacity(buffers.capacity));
         frame::encode_request(
             &mut writer,
@@ -277,11 +277,11 @@ impl Connection {
         writer: Writer,
         response_within: Option<Duration>,
         buffers: Buffers,
-    ) -> Result<Pending, RequestError> {
+    ) -> Result<InFlightRequest, RequestError> {
         let (reply, answer) = oneshot::channel();
         let timeout = response_within.unwrap_or(self.inner.timeout);
         let deadline = Instant::now() + timeout;
-        let outgoing = Outgoing {
+        let outgoing = QueuedRequest {
             // The external buffers are large batches, which are written into the frame's gaps without a copy.
             frame: RequestFrame::new(writer, buffers.external),
             response_buffer: buffers.response,
@@ -294,7 +294,7 @@ impl Connection {
             broker: self.broker().clone(),
             api,
         })?;
-        Ok(Pending {
+        Ok(InFlightRequest {
             connection: self.clone(),
             api,
             version,
@@ -325,7 +325,7 @@ impl Connection {
     }
 }
 
-impl Pending {
+impl InFlightRequest {
     /// Waits for the response.
     pub(crate) async fn response(self) -> Result<Response, RequestError> {
         let Self {

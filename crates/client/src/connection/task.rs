@@ -22,7 +22,7 @@ use super::traffic::Meter;
 
 /// A queued request. `frame` is complete except for the correlation id.
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct QueuedRequest {
     pub(super) frame: RequestFrame,
     pub(super) response_buffer: Vec<u8>,
     /// Where the response goes; a request without a response (produce with `acks=0`) is done when it is
@@ -50,8 +50,8 @@ enum Pause {
 struct Task {
     link: Link,
     meter: Meter,
-    requests: mpsc::Receiver<Outgoing>,
-    writing: Option<Outgoing>,
+    requests: mpsc::Receiver<QueuedRequest>,
+    writing: Option<QueuedRequest>,
     written: usize,
     /// Whether `writing` waits for a new login.
     awaits_login: bool,
@@ -67,7 +67,7 @@ struct Task {
 pub(super) async fn run(
     link: Link,
     meter: Meter,
-    requests: mpsc::Receiver<Outgoing>,
+    requests: mpsc::Receiver<QueuedRequest>,
     idle_max: Duration,
     login_timeout: Duration,
 ) {
@@ -154,7 +154,7 @@ impl Task {
         }
     }
 
-    fn begin(&mut self, mut request: Outgoing) {
+    fn begin(&mut self, mut request: QueuedRequest) {
         self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
         request.frame.set_correlation_id(self.correlation_id);
         self.writing = Some(request);

@@ -15,7 +15,9 @@ use tokio::time::Instant;
 
 use super::{ConsumerShared, ConsumerState};
 use crate::cluster::Cluster;
-use crate::group::offsets::{self, Answers, Commit, Committer, Fetched, GroupOffset, OffsetsError};
+use crate::group::offsets::{
+    self, Answers, Commit, Committer, FetchedOffsets, GroupOffset, OffsetsError,
+};
 use crate::group::topic_ids::TopicIds;
 use crate::{GroupProtocol, RequestError, TopicPartition};
 
@@ -81,7 +83,7 @@ pub(super) struct CommitCounts {
 
 /// Which records a commit covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Done {
+pub(super) enum CommitScope {
     /// All delivered records, because the application has asked for the commit.
     Delivered,
     /// The records that were delivered before the application last asked for more.
@@ -94,7 +96,7 @@ pub(super) enum Done {
 #[inline(never)]
 pub(super) fn commit_positions(
     shared: &ConsumerShared,
-    done: Done,
+    done: CommitScope,
 ) -> BoxFuture<'_, Result<(), CommitError>> {
     Box::pin(async move {
         let _turn = shared.committing.lock().await;
@@ -117,7 +119,7 @@ async fn commit_acknowledged(shared: &ConsumerShared) -> Result<(), CommitError>
 
     loop {
         let tried_bytes_max = metadata_bytes_max();
-        let result = commit_current(shared, Done::Processed).await;
+        let result = commit_current(shared, CommitScope::Processed).await;
         let Err(error @ CommitError::Refused { code, .. }) = &result else {
             return result;
         };
@@ -164,13 +166,13 @@ fn keeps_partitions(shared: &ConsumerShared, losses: u64) -> bool {
 }
 
 /// Commits the positions as they are now, in the present generation.
-async fn commit_current(shared: &ConsumerShared, done: Done) -> Result<(), CommitError> {
+async fn commit_current(shared: &ConsumerShared, done: CommitScope) -> Result<(), CommitError> {
     let (offsets, read_from, committer) = {
         let mut state = shared.state.lock();
-        if done == Done::Delivered {
+        if done == CommitScope::Delivered {
             state.positions.note_processed();
         }
-        let offsets = state.positions.to_commit(done == Done::Processed);
+        let offsets = state.positions.to_commit(done == CommitScope::Processed);
         check_membership(&state, &offsets)?;
         let read_from = state.positions.topics_of_positions(&offsets);
         (offsets, read_from, state.committer.clone())
@@ -331,7 +333,7 @@ pub(super) async fn committed(
     shared: &ConsumerShared,
     group: &str,
     partitions: &[TopicPartition],
-) -> Result<Fetched, OffsetsError> {
+) -> Result<FetchedOffsets, OffsetsError> {
     // The answer to the heartbeat that has raised the epoch may still be on its way.
     let is_retriable = |error: &OffsetsError| {
         error.is_retriable()
@@ -349,7 +351,7 @@ pub(super) async fn committed(
                 group,
                 member,
                 Some(partitions),
-                offsets::Pending::Wait,
+                offsets::PendingOffsetPolicy::Wait,
             )
             .await
         })

@@ -31,7 +31,7 @@ use crate::admin::{ListedOffset, Outcomes};
 use crate::clock::now_ms;
 use crate::cluster::{Metadata, Topics};
 use crate::connection::Response;
-use crate::group::offsets::{Fetched, OffsetsError};
+use crate::group::offsets::{FetchedOffsets, OffsetsError};
 use crate::in_flight::InFlight;
 use crate::{AdminError, RequestError, TopicPartition};
 
@@ -48,7 +48,7 @@ pub(super) enum Event {
     },
     Committed {
         asked: Vec<CommittedLookup>,
-        result: Result<Fetched, OffsetsError>,
+        result: Result<FetchedOffsets, OffsetsError>,
     },
     Listed {
         lookups: Vec<Lookup>,
@@ -100,9 +100,9 @@ struct Driver {
 }
 
 /// Tells the readers when the task ends in any way, also with its runtime.
-struct Ending(Arc<ConsumerShared>);
+struct ExitGuard(Arc<ConsumerShared>);
 
-impl Drop for Ending {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.state.lock().has_ended = true;
         self.0.ready.notify_waiters();
@@ -112,7 +112,7 @@ impl Drop for Ending {
 /// Runs until the consumer is closed; leaves the group then.
 pub(super) fn run(shared: Arc<ConsumerShared>) -> impl Future<Output = ()> {
     // Made outside of the future, which may be dropped before its first poll.
-    let ending = Ending(Arc::clone(&shared));
+    let ending = ExitGuard(Arc::clone(&shared));
     async move {
         let _ending = ending;
         drive(shared).await;

@@ -293,11 +293,11 @@ fn contents(
     let mut contents = Vec::new();
     // The first batch may lie before `offset`, in part or whole. Each later one must begin behind its predecessor,
     // and reach `offset`.
-    let mut due = Due::default();
+    let mut due = MinimumOffsets::default();
     for batch in klamm_records::any_batches(bytes) {
         match checked(batch, due, config) {
             Ok(batch) => {
-                due = Due {
+                due = MinimumOffsets {
                     base_offset: batch.last_offset() + 1,
                     last_offset: offset,
                 };
@@ -311,7 +311,7 @@ fn contents(
 
 fn checked<'a>(
     batch: Result<AnyBatch<'a>, BatchError>,
-    due: Due,
+    due: MinimumOffsets,
     config: &ConsumerConfig,
 ) -> Result<AnyBatch<'a>, CorruptBatch> {
     let batch = batch?;
@@ -324,13 +324,13 @@ fn checked<'a>(
 
 /// The least offsets that the next batch may have.
 #[derive(Clone, Copy, Default)]
-struct Due {
+struct MinimumOffsets {
     base_offset: i64,
     last_offset: i64,
 }
 
 /// Offsets only grow from batch to batch; gaps are what compaction leaves.
-fn check_offsets(batch: &AnyBatch<'_>, due: Due) -> Result<(), CorruptBatch> {
+fn check_offsets(batch: &AnyBatch<'_>, due: MinimumOffsets) -> Result<(), CorruptBatch> {
     let last_offset = batch.last_offset();
     let base_offset = match batch {
         AnyBatch::V2(batch) => batch.header().base_offset,

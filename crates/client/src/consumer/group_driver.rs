@@ -22,7 +22,7 @@ use super::driver::Event as DriverEvent;
 use super::group::assigned::{AssignedMembership, Beaten};
 use super::group::member::GroupMember;
 use super::group::membership::{
-    Action, Identity, Join, Joined, Membership, MembershipConfig, Sync,
+    Action, Identity, Join, JoinResult, Membership, MembershipConfig, Sync,
 };
 use super::positions::StartAt;
 use super::{
@@ -44,7 +44,7 @@ const RECOMMIT_INTERVAL_MS: i64 = 60 * 60 * 1000;
 /// The result of an action that the membership asked for.
 pub(super) enum GroupEvent {
     CoordinatorFound(Result<i32, RequestError>),
-    Joined(Result<Joined, RequestError>),
+    Joined(Result<JoinResult, RequestError>),
     Counted(BTreeMap<String, i32>),
     Synced(Result<(ErrorCode, Vec<u8>), RequestError>),
     Heartbeat(Result<ErrorCode, RequestError>),
@@ -382,7 +382,7 @@ impl GroupDriver {
         self.is_committing = true;
         let shared = Arc::clone(shared);
         events.spawn(async move {
-            let result = commit::commit_positions(&shared, commit::Done::Processed).await;
+            let result = commit::commit_positions(&shared, commit::CommitScope::Processed).await;
             // No later commit covers the revoked partitions, so the dispatcher reports this failure to the application.
             if before_revocation
                 && let Err(error) = &result
@@ -554,7 +554,7 @@ async fn send_join(
     group: &str,
     join: Join,
     rebalance_timeout_ms: i32,
-) -> Result<Joined, RequestError> {
+) -> Result<JoinResult, RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
 
@@ -591,7 +591,7 @@ async fn send_join(
     Ok(joined)
 }
 
-fn joined(response: JoinGroupResponse<'static>) -> Joined {
+fn joined(response: JoinGroupResponse<'static>) -> JoinResult {
     let members = response.members.into_iter().map(|member| {
         let instance_id = member.group_instance_id.map(std::borrow::Cow::into_owned);
         (
@@ -600,7 +600,7 @@ fn joined(response: JoinGroupResponse<'static>) -> Joined {
             member.metadata.into_owned(),
         )
     });
-    Joined {
+    JoinResult {
         code: response.error_code,
         generation: response.generation_id,
         protocol: response

@@ -48,7 +48,7 @@ pub use self::event::{ConsumeError, Event};
 pub use self::monitor::ConsumerMonitor;
 use self::positions::Delivery;
 pub use self::positions::StartAt;
-pub(crate) use self::records::Unread;
+pub(crate) use self::records::UnreadRecords;
 pub use self::records::{ConsumerRecord, CorruptBatch, Iter, Records, split_batch};
 use self::state::{ConsumerShared, ConsumerState, Revocation};
 pub use self::stream::RecordStream;
@@ -233,11 +233,11 @@ impl Consumer {
         self.take()
     }
 
-    fn begin_poll(&self) -> Polling {
+    fn begin_poll(&self) -> PollGuard {
         let mut state = self.shared.state.lock();
         state.is_polling = true;
         self.shared.note_poll(&mut state);
-        Polling(Arc::clone(&self.shared))
+        PollGuard(Arc::clone(&self.shared))
     }
 
     /// Returns the next notice, or else the next delivery from the buffer.
@@ -490,7 +490,7 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub async fn commit(&self) -> Result<(), CommitError> {
-        commit::commit_positions(&self.shared, commit::Done::Delivered).await
+        commit::commit_positions(&self.shared, commit::CommitScope::Delivered).await
     }
 
     /// Commits these offsets. Each is that of the next record to read.
@@ -568,9 +568,9 @@ impl Consumer {
 }
 
 /// The application is waiting for an event, until this is dropped.
-struct Polling(Arc<ConsumerShared>);
+struct PollGuard(Arc<ConsumerShared>);
 
-impl Drop for Polling {
+impl Drop for PollGuard {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.is_polling = false;

@@ -36,7 +36,7 @@ pub(super) use self::ends::EndCheck;
 use crate::TopicPartition;
 use crate::admin::{ListedOffset, OffsetSpec};
 use crate::config::AutoOffsetReset;
-use crate::consumer::records::Unread;
+use crate::consumer::records::UnreadRecords;
 use crate::consumer::{ConsumeError, CorruptBatch};
 use crate::group::offsets::GroupOffset;
 use crate::metrics::ConsumerMetrics;
@@ -59,7 +59,7 @@ pub enum StartAt {
 
 /// One entry of the buffer.
 #[derive(Debug, Clone)]
-pub(super) struct Fetched {
+pub(super) struct BufferEntry {
     pub(super) partition: TopicPartition,
     version: u64,
     pub(super) content: Content,
@@ -75,7 +75,7 @@ pub(super) enum Content {
         leader_epoch: i32,
     },
     /// The rest of a batch that the application takes record by record.
-    Rest(Unread),
+    Rest(UnreadRecords),
     /// Nothing to deliver up to this offset: control batches, aborted records.
     Skip { next_offset: i64, leader_epoch: i32 },
     /// The end of the partition.
@@ -108,7 +108,7 @@ pub(super) enum Delivery {
         range: Range<usize>,
         from_offset: i64,
     },
-    Rest(Unread),
+    Rest(UnreadRecords),
     End {
         partition: TopicPartition,
         offset: i64,
@@ -286,7 +286,7 @@ pub(super) struct Limits {
 #[derive(Debug)]
 pub(super) struct Positions {
     states: BTreeMap<TopicPartition, PartitionState>,
-    buffer: VecDeque<Fetched>,
+    buffer: VecDeque<BufferEntry>,
     buffered_bytes: usize,
     fetched_bytes: u64,
     next_version: u64,
@@ -618,7 +618,7 @@ impl Positions {
             // An answer's first batch may end before the fetch offset, which must not move back.
             state.fetch_offset = state.fetch_offset.max(next_offset(&content));
             state.fetched_epoch = leader_epoch(&content).unwrap_or(state.fetched_epoch);
-            self.buffer.push_back(Fetched {
+            self.buffer.push_back(BufferEntry {
                 partition: partition.clone(),
                 version,
                 content,
@@ -667,7 +667,7 @@ impl Positions {
         {
             state.is_blocked = true;
             state.end.forget();
-            self.buffer.push_back(Fetched {
+            self.buffer.push_back(BufferEntry {
                 partition: partition.clone(),
                 version,
                 content,

@@ -14,12 +14,12 @@ const LEADERS_ONLY_MS: i64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(super) struct ReadReplicas {
-    named: BTreeMap<TopicPartition, Named>,
+    named: BTreeMap<TopicPartition, PreferredReplica>,
     leaders_only_until_ms: Option<i64>,
 }
 
 #[derive(Debug)]
-struct Named {
+struct PreferredReplica {
     node: i32,
     until_ms: i64,
 }
@@ -34,7 +34,7 @@ impl ReadReplicas {
     /// Takes the replica that a leader has named.
     pub(super) fn name(&mut self, partition: &TopicPartition, node: i32, until_ms: i64) {
         self.named
-            .insert(partition.clone(), Named { node, until_ms });
+            .insert(partition.clone(), PreferredReplica { node, until_ms });
     }
 
     /// Returns the replica to fetch from in place of the leader, as long as it is known to be in sync.
@@ -44,7 +44,7 @@ impl ReadReplicas {
         metadata: &Metadata,
         now_ms: i64,
     ) -> Option<i32> {
-        let Named { node, .. } = self
+        let PreferredReplica { node, .. } = self
             .named
             .get(partition)
             .filter(|named| now_ms < named.until_ms)?;

@@ -12,7 +12,7 @@ use klamm_records::{
     RecordError, RecordIter,
 };
 
-pub(crate) use self::single::Unread;
+pub(crate) use self::single::UnreadRecords;
 pub use self::single::{ConsumerRecord, split_batch};
 use crate::TopicPartition;
 
@@ -377,7 +377,7 @@ mod tests {
                 (Vec::from_iter(&exceeds), exceeds.next_offset()),
                 (vec![Err(error.clone())], 11)
             );
-            assert_eq!(Unread::new(exceeds).err(), Some(error));
+            assert_eq!(UnreadRecords::new(exceeds).err(), Some(error));
         }
     }
 

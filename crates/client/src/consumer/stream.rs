@@ -15,20 +15,20 @@ use futures_core::future::BoxFuture;
 use futures_core::{FusedStream, Stream};
 
 use super::positions::{Delivery, Positions};
-use super::records::Unread;
+use super::records::UnreadRecords;
 use super::{
     CommitError, ConsumeError, Consumer, ConsumerRecord, ConsumerShared, Event, Records, Revocation,
 };
 use crate::{ErrorCode, GroupOffset};
 
-type Received = Result<ConsumerRecord, ConsumeError>;
+type RecordResult = Result<ConsumerRecord, ConsumeError>;
 
 /// The results of [`Consumer::recv`] as a [`Stream`] that never ends. `C` is a consumer or a reference to one.
 #[must_use = "a stream does nothing until it is polled"]
 pub struct RecordStream<C> {
     consumer: C,
     shared: Arc<ConsumerShared>,
-    waiting: Option<BoxFuture<'static, Received>>,
+    waiting: Option<BoxFuture<'static, RecordResult>>,
 }
 
 impl Consumer {
@@ -114,7 +114,7 @@ impl Consumer {
 }
 
 impl ConsumerShared {
-    async fn wait_for_record(self: Arc<Self>) -> Received {
+    async fn wait_for_record(self: Arc<Self>) -> RecordResult {
         // A stream keeps this future while the application is busy elsewhere. So only looking again, and not
         // waiting, counts for `max.poll.interval.ms`.
         let interval = Duration::from_millis(self.config.max_poll_interval_ms as u64) / 3;
@@ -128,7 +128,7 @@ impl ConsumerShared {
     }
 
     /// Returns the next record or error; `None` if the caller has to wait.
-    fn take_record(&self) -> Option<Received> {
+    fn take_record(&self) -> Option<RecordResult> {
         let mut state = self.state.lock();
         // The fast path for all records of a batch but the first. It looks their partition up once
         // and reads no clock: the driver gives the poll its time. It is not taken if the driver has ended, or has to
@@ -180,7 +180,7 @@ impl ConsumerShared {
 }
 
 /// Opens batches under the caller's lock, so that no commit sees the position behind a whole batch.
-fn next_record(positions: &mut Positions, bytes_max: Option<usize>) -> Option<Received> {
+fn next_record(positions: &mut Positions, bytes_max: Option<usize>) -> Option<RecordResult> {
     loop {
         if let Some(record) = positions.next_record() {
             return Some(Ok(record));
@@ -200,7 +200,7 @@ fn next_record(positions: &mut Positions, bytes_max: Option<usize>) -> Option<Re
             } => {
                 let records =
                     Records::read(partition.clone(), &frame, range, from_offset, bytes_max);
-                match records.and_then(|records| Ok(Unread::new(records)?)) {
+                match records.and_then(|records| Ok(UnreadRecords::new(records)?)) {
                     Ok(unread) => positions.put_back(unread),
                     Err(source) => {
                         // The position returns to the damaged batch, and the partition waits for a seek.
@@ -232,7 +232,7 @@ impl RecordStream<Consumer> {
 impl<C: Unpin> Stream for RecordStream<C> {
     type Item = Result<ConsumerRecord, ConsumeError>;
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Received>> {
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<RecordResult>> {
         let Self {
             shared, waiting, ..
         } = self.get_mut();

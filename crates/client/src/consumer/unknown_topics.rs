@@ -21,12 +21,12 @@ const WARN_AFTER_MS: i64 = 5_000;
 #[derive(Debug, Default)]
 pub(super) struct UnknownTopics {
     subscription: Vec<String>,
-    unknown: BTreeMap<String, Unknown>,
+    unknown: BTreeMap<String, MissingTopic>,
     due_ms: Option<i64>,
 }
 
 #[derive(Debug)]
-struct Unknown {
+struct MissingTopic {
     since_ms: i64,
     /// The answer that was last reported or warned of.
     told: Option<ErrorCode>,
@@ -61,7 +61,7 @@ impl UnknownTopics {
             .iter()
             .filter(|topic| metadata.topic(topic).is_none())
         {
-            let unknown = self.unknown.entry(topic.clone()).or_insert(Unknown {
+            let unknown = self.unknown.entry(topic.clone()).or_insert(MissingTopic {
                 since_ms: now_ms,
                 told: None,
             });

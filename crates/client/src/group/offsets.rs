@@ -172,7 +172,7 @@ fn topic_name(metadata: &Metadata, name: &str, id: Uuid) -> Option<Arc<str>> {
 }
 
 /// Committed offsets.
-pub(crate) struct Fetched {
+pub(crate) struct FetchedOffsets {
     pub(crate) offsets: BTreeMap<TopicPartition, GroupOffset>,
     /// The topics that they are in, if the coordinator was asked by id.
     pub(crate) topic_ids: TopicIds,
@@ -180,7 +180,7 @@ pub(crate) struct Fetched {
 
 /// The ways in which a fetch treats an offset that an open transaction may still change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pending {
+pub(crate) enum PendingOffsetPolicy {
     /// The coordinator answers UNSTABLE_OFFSET_COMMIT (KIP-447), which is retriable.
     Wait,
     /// The coordinator answers with the last committed offset.
@@ -194,15 +194,15 @@ pub(crate) async fn fetch(
     group: &str,
     member: Option<&Committer>,
     partitions: Option<&[TopicPartition]>,
-    pending: Pending,
-) -> Result<Fetched, OffsetsError> {
+    pending: PendingOffsetPolicy,
+) -> Result<FetchedOffsets, OffsetsError> {
     let coordinator = cluster.group_coordinator(group).await?;
     let connection = coordinator.side_connection().await?;
     let metadata = cluster.metadata();
     let known = partitions.is_some_and(|partitions| ids_known(&metadata, partitions.iter()));
     let version = version(&connection, ApiKey::OffsetFetch, known)?;
     let mut request = fetch_request(&metadata, version, group, member, partitions);
-    request.require_stable &= pending == Pending::Wait;
+    request.require_stable &= pending == PendingOffsetPolicy::Wait;
     let response = connection.call_version(&request, version).await?;
 
     let offsets = committed(&metadata, response);
@@ -220,7 +220,7 @@ pub(crate) async fn fetch(
     } else {
         TopicIds::new()
     };
-    Ok(Fetched { offsets, topic_ids })
+    Ok(FetchedOffsets { offsets, topic_ids })
 }
 
 /// Builds an OffsetFetch in the layout of `version`. It asks for stable offsets if the version can.

@@ -24,7 +24,7 @@ use super::metadata::marks_bits_max;
 use super::news::News;
 use super::stream::PartitionStream;
 use super::window::{Bounds, Phase, Window};
-use crate::consumer::Unread;
+use crate::consumer::UnreadRecords;
 use crate::{CloseError, Consumer, Error, ErrorKind, Event, Records, TopicPartition};
 
 /// How often acknowledgements are stored, and deadlines are checked.
@@ -293,8 +293,8 @@ impl Dispatcher {
             return;
         };
         let next_offset = records.next_offset();
-        let batch = Unread::new(records);
-        let first_offset = batch.as_ref().ok().and_then(Unread::offset);
+        let batch = UnreadRecords::new(records);
+        let first_offset = batch.as_ref().ok().and_then(UnreadRecords::offset);
         if !self.prepare_stream(&partition, version, first_offset.unwrap_or(next_offset)) {
             return;
         }
@@ -339,7 +339,7 @@ impl Dispatcher {
     }
 
     /// Gives a window as much of a batch as there is memory for. The rest is fetched again.
-    fn push(&mut self, partition: &TopicPartition, version: u64, batch: &Unread) {
+    fn push(&mut self, partition: &TopicPartition, version: u64, batch: &UnreadRecords) {
         let bytes = batch.memory_bytes();
         self.memory.note_batch(batch.batch().size(), bytes);
         let room_bytes = self.room_bytes(partition, bytes);

@@ -6,16 +6,16 @@ use tokio::time::Instant;
 
 use super::gaps::Gaps;
 use super::lane::Turn;
-use super::metadata::Acknowledged;
+use super::metadata::AcknowledgedOffsets;
 use super::window::{Phase, Window};
-use crate::consumer::Unread;
+use crate::consumer::UnreadRecords;
 use crate::{Consumer, Error, ErrorKind};
 
 /// Dropping it cancels the stream.
 pub(super) struct Feed {
     pub(super) turn: Turn,
     /// `None` before the first batch.
-    fed: Option<Fed>,
+    fed: Option<FeedPosition>,
     /// The partition is not fetched, since its window is full or has ended.
     is_held: bool,
     stall: Option<Stall>,
@@ -24,7 +24,7 @@ pub(super) struct Feed {
 
 /// The place in the log up to which the window has its records.
 #[derive(Clone, Copy)]
-struct Fed {
+struct FeedPosition {
     /// The version of the consumer's position.
     version: u64,
     next_offset: i64,
@@ -63,9 +63,9 @@ impl Feed {
 
     /// Notes a batch that the consumer has delivered. Before the first, the window gets the
     /// acknowledgements that were committed. Only then has a fetch confirmed the topic's id.
-    pub(super) fn note_batch(&mut self, consumer: &Consumer, version: u64, batch: &Unread) {
+    pub(super) fn note_batch(&mut self, consumer: &Consumer, version: u64, batch: &UnreadRecords) {
         let next_offset = batch.batch().next_offset();
-        let fed = Fed {
+        let fed = FeedPosition {
             version,
             next_offset,
         };
@@ -78,7 +78,7 @@ impl Feed {
             .progress(self.turn.partition())
             .filter(|progress| progress.version == version && progress.stored <= first_offset)
             .and_then(|progress| {
-                Acknowledged::decode(&progress.metadata, progress.topic_id, progress.stored)
+                AcknowledgedOffsets::decode(&progress.metadata, progress.topic_id, progress.stored)
             });
         let gaps = match committed {
             Some(acknowledged) => Gaps::inherited(&acknowledged),
@@ -90,7 +90,7 @@ impl Feed {
     /// Ends the stream at a batch that cannot be read. No commit passes that batch.
     pub(super) fn note_damage(&mut self, version: u64, next_offset: i64) {
         self.turn.change(Window::end);
-        self.fed = Some(Fed {
+        self.fed = Some(FeedPosition {
             version,
             next_offset,
         });

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use super::metadata::{Acknowledged, bits_reserved};
+use super::metadata::{AcknowledgedOffsets, bits_reserved};
 
 #[derive(Debug)]
 pub(super) struct Gaps {
@@ -37,7 +37,7 @@ impl Gaps {
     }
 
     /// Returns the gaps that an earlier owner of the partition has committed.
-    pub(super) fn inherited(acknowledged: &Acknowledged) -> Self {
+    pub(super) fn inherited(acknowledged: &AcknowledgedOffsets) -> Self {
         let mut gaps = Self::at(acknowledged.base_offset);
         gaps.leader_epoch = acknowledged.leader_epoch;
         for mark in &acknowledged.marks {
@@ -101,13 +101,13 @@ impl Gaps {
     }
 
     /// Returns what a commit says of the partition.
-    pub(super) fn acknowledged(&self) -> Acknowledged {
+    pub(super) fn acknowledged(&self) -> AcknowledgedOffsets {
         let mut marks = Vec::from_iter(self.marks.iter().copied());
         // Open records directly before the end say no more than an earlier end does.
         while matches!(marks[..], [.., before, end] if before + 1 == end) {
             marks.pop();
         }
-        Acknowledged {
+        AcknowledgedOffsets {
             base_offset: marks.remove(0),
             leader_epoch: self.leader_epoch,
             marks,
@@ -151,7 +151,7 @@ mod tests {
 
     /// Offsets 10 and 13 are open, and the others before 16 are done.
     fn inherited() -> Gaps {
-        Gaps::inherited(&Acknowledged {
+        Gaps::inherited(&AcknowledgedOffsets {
             base_offset: 10,
             leader_epoch: 3,
             marks: vec![13, 16],

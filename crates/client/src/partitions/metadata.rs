@@ -19,7 +19,7 @@ const MARKS_BITS_MIN: usize = 64 * bits_reserved(1);
 
 /// The records that are done, as a commit names them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Acknowledged {
+pub(super) struct AcknowledgedOffsets {
     /// The first offset that is not done.
     pub(super) base_offset: i64,
     /// No record that is done has a higher leader epoch.
@@ -45,7 +45,7 @@ pub(super) fn marks_bits_max(metadata_bytes: usize) -> usize {
         .max(MARKS_BITS_MIN)
 }
 
-impl Acknowledged {
+impl AcknowledgedOffsets {
     /// Returns the metadata. It is empty without marks, and for a topic without an id, since a copy
     /// of it could not be told from the original.
     pub(super) fn encode(&self, topic_id: Uuid) -> String {
@@ -128,21 +128,30 @@ mod tests {
 
     #[test]
     fn the_text_counts_only_beside_its_own_topic_and_offset() {
-        let acknowledged = Acknowledged {
+        let acknowledged = AcknowledgedOffsets {
             base_offset: 100,
             leader_epoch: 2,
             marks: vec![101, 104, 304],
         };
         assert_eq!(acknowledged.encode(TOPIC), STORED);
         assert_eq!(acknowledged.encode(Uuid::ZERO), "");
-        assert_eq!(Acknowledged::decode(STORED, TOPIC, 100), Some(acknowledged));
+        assert_eq!(
+            AcknowledgedOffsets::decode(STORED, TOPIC, 100),
+            Some(acknowledged)
+        );
 
-        assert_eq!(Acknowledged::decode(STORED, Uuid::from_u128(8), 100), None);
+        assert_eq!(
+            AcknowledgedOffsets::decode(STORED, Uuid::from_u128(8), 100),
+            None
+        );
         for other_offset in [10, 99, 1000] {
-            assert_eq!(Acknowledged::decode(STORED, TOPIC, other_offset), None);
+            assert_eq!(
+                AcknowledgedOffsets::decode(STORED, TOPIC, other_offset),
+                None
+            );
         }
         for foreign in ["", "bgAD", "{\"host\":\"ä\"}", &STORED.replace("m1", "m2")] {
-            assert_eq!(Acknowledged::decode(foreign, TOPIC, 100), None);
+            assert_eq!(AcknowledgedOffsets::decode(foreign, TOPIC, 100), None);
         }
     }
 
@@ -156,13 +165,13 @@ mod tests {
                 let bound = 1 << random.below(50);
                 marks.push(marks.last().unwrap_or(&base_offset) + 1 + random.below(bound) as i64);
             }
-            let acknowledged = Acknowledged {
+            let acknowledged = AcknowledgedOffsets {
                 base_offset,
                 leader_epoch: random.below(9) as i32 - 1,
                 marks,
             };
             let text = acknowledged.encode(TOPIC);
-            let decode = |text: &str| Acknowledged::decode(text, TOPIC, base_offset);
+            let decode = |text: &str| AcknowledgedOffsets::decode(text, TOPIC, base_offset);
             assert_eq!(decode(&text).as_ref(), Some(&acknowledged), "seed {seed}");
 
             for _ in 0..10 {

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use super::gaps::Gaps;
-use super::metadata::Acknowledged;
-use crate::consumer::{ConsumerRecord, Unread};
+use super::metadata::AcknowledgedOffsets;
+use crate::consumer::{ConsumerRecord, UnreadRecords};
 
 /// The memory that an open record takes beside its bytes and its key.
 const OPEN_OVERHEAD_BYTES: usize = 512;
@@ -54,7 +54,7 @@ pub(super) struct Window {
     order: Order,
     bounds: Bounds,
     phase: Phase,
-    queued: VecDeque<Unread>,
+    queued: VecDeque<UnreadRecords>,
     queued_bytes: usize,
     open_bytes: usize,
     /// `None` before the first batch.
@@ -127,7 +127,7 @@ impl Window {
     }
 
     /// Adds a batch behind the others.
-    pub(super) fn push(&mut self, batch: Unread) {
+    pub(super) fn push(&mut self, batch: UnreadRecords) {
         if self.phase == Phase::Reading {
             self.queued_bytes += batch.memory_bytes();
             self.queued.push_back(batch);
@@ -139,7 +139,7 @@ impl Window {
         self.queued_bytes = 0;
         std::mem::take(&mut self.queued)
             .iter()
-            .find_map(Unread::offset)
+            .find_map(UnreadRecords::offset)
     }
 
     /// Notes that all records before `offset` have been pushed.
@@ -314,14 +314,14 @@ impl Window {
     }
 
     /// Returns what is to be committed; `None` before the first batch.
-    pub(super) fn acknowledged(&self) -> Option<Acknowledged> {
+    pub(super) fn acknowledged(&self) -> Option<AcknowledgedOffsets> {
         self.gaps.as_ref().map(Gaps::acknowledged)
     }
 
     /// Returns the offset of the first record that is open or queued.
     pub(super) fn oldest(&self) -> Option<i64> {
         let open = self.gaps.as_ref()?.oldest_open();
-        open.or_else(|| self.queued.iter().find_map(Unread::offset))
+        open.or_else(|| self.queued.iter().find_map(UnreadRecords::offset))
     }
 
     pub(super) fn held_bytes(&self) -> usize {

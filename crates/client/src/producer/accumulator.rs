@@ -66,7 +66,7 @@ pub(crate) enum AppendError {
 
 /// A record that was appended.
 #[derive(Debug)]
-pub(crate) struct Appended {
+pub(crate) struct AppendResult {
     pub(crate) delivery: Delivery,
     /// A batch was begun or filled: the sender has something to reconsider.
     pub(crate) wake_sender: bool,
@@ -74,7 +74,7 @@ pub(crate) struct Appended {
 
 /// What the sender is to do now.
 #[derive(Debug, Default)]
-pub(crate) struct Drained {
+pub(crate) struct DrainResult {
     /// Batches by the node that leads their partitions.
     pub(crate) by_node: BTreeMap<i32, Vec<Batch>>,
     /// When to drain again if nothing else happens.
@@ -103,7 +103,7 @@ pub(crate) enum Answer {
 
 /// The result of settling a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Settled {
+pub(crate) enum SettleOutcome {
     Acknowledged,
     Retried,
     GivenUp,
@@ -305,7 +305,7 @@ impl Accumulator {
         partition: Option<i32>,
         record: &NewRecord<'_>,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendResult, AppendError> {
         if self.is_closed {
             return Err(AppendError::Closed);
         }
@@ -392,7 +392,7 @@ impl Accumulator {
         partition: i32,
         record: &NewRecord<'_>,
         now_ms: i64,
-    ) -> Appended {
+    ) -> AppendResult {
         let queue = &mut self.queues[index];
         let mut wake_sender = false;
         if queue
@@ -421,7 +421,7 @@ impl Accumulator {
             queue.is_active = true;
             self.active.push_back(index);
         }
-        Appended {
+        AppendResult {
             delivery,
             wake_sender,
         }
@@ -454,8 +454,8 @@ impl Accumulator {
         now_ms: i64,
         leader_of: impl Fn(&str, i32) -> Option<i32>,
         can_take: impl Fn(i32) -> bool,
-    ) -> Drained {
-        let mut drained = Drained::default();
+    ) -> DrainResult {
+        let mut drained = DrainResult::default();
         // The batches have no transaction to go into once it has failed or is aborted, or the producer is fenced.
         if self.phase.as_ref().is_some_and(Phase::drops_waiting) && !self.active.is_empty() {
             self.drop_waiting(&DeliveryError::Aborted);
@@ -491,7 +491,7 @@ impl Accumulator {
 
     /// Puts a queue that still holds a batch back into `active`, and wakes the sender by the time
     /// that batch expires.
-    fn requeue(&mut self, index: usize, drained: &mut Drained) {
+    fn requeue(&mut self, index: usize, drained: &mut DrainResult) {
         let queue = &mut self.queues[index];
         let oldest = queue.closed.front().or(queue.open.as_ref());
         queue.is_active = oldest.is_some();
@@ -551,7 +551,7 @@ impl Accumulator {
         leader_of: &impl Fn(&str, i32) -> Option<i32>,
         can_take: &impl Fn(i32) -> bool,
         sizes: &mut BTreeMap<i32, usize>,
-        drained: &mut Drained,
+        drained: &mut DrainResult,
     ) -> bool {
         let queue = &mut self.queues[index];
         let Some(first) = queue.closed.front().or(queue.open.as_ref()) else {
@@ -620,7 +620,7 @@ impl Accumulator {
     }
 
     /// Gives up the queue's batches that have waited for longer than the delivery timeout.
-    fn expire(&mut self, index: usize, now_ms: i64, drained: &mut Drained) {
+    fn expire(&mut self, index: usize, now_ms: i64, drained: &mut DrainResult) {
         let timeout_ms = self.limits.delivery_timeout_ms;
         let overdue = |batch: &mut Batch| batch.created_ms + timeout_ms <= now_ms;
         loop {

@@ -106,7 +106,7 @@ pub(crate) struct BatchAck {
 /// The outcome that the records of one batch wait for. It is set once.
 #[derive(Debug, Default)]
 pub(crate) struct BatchOutcome {
-    state: OnceLock<Decided>,
+    state: OnceLock<BatchDecision>,
     wakers: Mutex<Vec<Waker>>,
     /// Whether a [`Delivery`] has returned the batch's failure.
     is_failure_seen: AtomicBool,
@@ -124,7 +124,7 @@ impl Drop for BatchOutcome {
 
 /// How a batch has ended.
 #[derive(Debug)]
-enum Decided {
+enum BatchDecision {
     Settled(Result<BatchAck, DeliveryError>),
     /// The batch was split in two. The second part begins with the record at index `at`.
     Split {
@@ -137,12 +137,12 @@ enum Decided {
 impl BatchOutcome {
     /// Decides the outcome and wakes all that wait for it. Only the first decision counts.
     pub(crate) fn complete(&self, result: Result<BatchAck, DeliveryError>) {
-        self.decide(Decided::Settled(result));
+        self.decide(BatchDecision::Settled(result));
     }
 
     /// Makes the records before `at` wait for the first outcome, and the others for the second.
     pub(crate) fn split(&self, at: u32, [first, second]: [Arc<Self>; 2]) {
-        self.decide(Decided::Split { first, second, at });
+        self.decide(BatchDecision::Split { first, second, at });
     }
 
     pub(crate) fn is_decided(&self) -> bool {
@@ -152,14 +152,14 @@ impl BatchOutcome {
     /// Returns the failure if no delivery has returned it. An abort is no failure, since the
     /// program asked for it.
     fn unseen_failure(&self) -> Option<&DeliveryError> {
-        let Decided::Settled(Err(error)) = self.state.get()? else {
+        let BatchDecision::Settled(Err(error)) = self.state.get()? else {
             return None;
         };
         (*error != DeliveryError::Aborted && !self.is_failure_seen.load(Ordering::Relaxed))
             .then_some(error)
     }
 
-    fn decide(&self, state: Decided) {
+    fn decide(&self, state: BatchDecision) {
         if self.state.set(state).is_ok() {
             let wakers = std::mem::take(&mut *self.wakers.lock());
             for waker in wakers {
@@ -168,7 +168,7 @@ impl BatchOutcome {
         }
     }
 
-    fn poll(&self, cx: &mut Context<'_>) -> Poll<&Decided> {
+    fn poll(&self, cx: &mut Context<'_>) -> Poll<&BatchDecision> {
         if self.state.get().is_none() {
             let mut wakers = self.wakers.lock();
             // Checked again under the lock: `decide` takes the wakers after it has set the state.
@@ -206,7 +206,7 @@ impl Delivery {
 
     /// Returns the outcome if it is already known.
     pub fn try_get(&self) -> Option<Result<Delivered, DeliveryError>> {
-        if let Decided::Settled(Ok(ack)) = self.outcome.state.get()? {
+        if let BatchDecision::Settled(Ok(ack)) = self.outcome.state.get()? {
             return Some(Ok(self.locate(ack)));
         }
 
@@ -221,17 +221,17 @@ impl Delivery {
 
     /// Returns the result. If the batch was split, returns `None` and moves this delivery to the
     /// part that holds its record.
-    fn follow(&mut self, state: &Decided) -> Option<Result<Delivered, DeliveryError>> {
+    fn follow(&mut self, state: &BatchDecision) -> Option<Result<Delivered, DeliveryError>> {
         match state {
-            Decided::Settled(Ok(ack)) => return Some(Ok(self.locate(ack))),
-            Decided::Settled(Err(error)) => {
+            BatchDecision::Settled(Ok(ack)) => return Some(Ok(self.locate(ack))),
+            BatchDecision::Settled(Err(error)) => {
                 self.outcome.is_failure_seen.store(true, Ordering::Relaxed);
                 return Some(Err(error.clone()));
             }
-            Decided::Split { first, at, .. } if self.index < *at => {
+            BatchDecision::Split { first, at, .. } if self.index < *at => {
                 self.outcome = Arc::clone(first)
             }
-            Decided::Split { second, at, .. } => {
+            BatchDecision::Split { second, at, .. } => {
                 self.outcome = Arc::clone(second);
                 self.index -= at;
             }

@@ -31,7 +31,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use self::accumulator::{Accumulator, AppendError, Appended, Limits};
+use self::accumulator::{Accumulator, AppendError, AppendResult, Limits};
 pub use self::delivery::{Delivered, Delivery, DeliveryError};
 pub use self::owned::OwnedRecord;
 pub use self::partitioner::{crc32_partition_for_key, murmur2, partition_for_key};
@@ -365,7 +365,7 @@ impl Producer {
 
         if matches!(
             &appended,
-            Ok(Appended {
+            Ok(AppendResult {
                 wake_sender: true,
                 ..
             }) | Err(AppendError::Full)

@@ -23,7 +23,7 @@ use klamm_records::Compression;
 use tokio::task::JoinSet;
 
 use super::ProducerShared;
-use super::accumulator::{Accumulator, Answer, Drained, Settled};
+use super::accumulator::{Accumulator, Answer, DrainResult, SettleOutcome};
 use super::batch::Batch;
 use super::delivery::{BatchAck, no_id_reason};
 use super::sequence::ProducerIdentity;
@@ -31,7 +31,7 @@ use super::transactions::{TransactionError, Transactions};
 use crate::clock::now_ms;
 use crate::cluster::{Cluster, Metadata, NamedLeader, Topics, asks_for_refresh};
 use crate::config::Acks;
-use crate::connection::{Buffers, Connection, Pending, QUEUE_MAX};
+use crate::connection::{Buffers, Connection, InFlightRequest, QUEUE_MAX};
 use crate::error::{ConnectError, RequestError};
 use crate::in_flight::InFlight;
 
@@ -67,7 +67,7 @@ struct PartitionAnswer {
 
 /// The result of a round's drain.
 struct Round {
-    drained: Drained,
+    drained: DrainResult,
     /// Leaders that a batch is due for, and that have no open connection.
     unconnected: BTreeSet<i32>,
 }
@@ -106,9 +106,9 @@ struct Sender {
 }
 
 /// Closes the accumulator when the task ends in any way, also with its runtime, so that nothing waits for it.
-struct Ending(Arc<ProducerShared>);
+struct ExitGuard(Arc<ProducerShared>);
 
-impl Drop for Ending {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.accumulator.lock().close();
         self.0.settled.notify_waiters();
@@ -118,7 +118,7 @@ impl Drop for Ending {
 /// Runs until the producer is closed and everything is settled.
 pub(super) fn run(shared: Arc<ProducerShared>) -> impl Future<Output = ()> {
     // Made outside of the future, which may be dropped before its first poll.
-    let ending = Ending(Arc::clone(&shared));
+    let ending = ExitGuard(Arc::clone(&shared));
     async move {
         let _ending = ending;
         send_all(shared).await;
@@ -370,7 +370,7 @@ impl Sender {
         connection: &Connection,
         batches: &[Batch],
         metadata: &Metadata,
-    ) -> Result<Pending, RequestError> {
+    ) -> Result<InFlightRequest, RequestError> {
         let request = self.request(batches, metadata);
         let ids_known = request
             .topic_data
@@ -525,7 +525,7 @@ impl Sender {
                 self.wants_refresh |= asks_for_refresh(*code);
             }
             let settled = self.shared.accumulator.lock().settle(batch, answer, now);
-            if settled != Settled::Retried {
+            if settled != SettleOutcome::Retried {
                 self.shared.settled.notify_waiters();
             }
         }
@@ -655,7 +655,7 @@ async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdentity, Request
 
 /// Waits for a response and sorts it by partition.
 async fn answers(
-    pending: Pending,
+    pending: InFlightRequest,
     expected: bool,
     metadata: &Metadata,
 ) -> Result<Answers, RequestError> {

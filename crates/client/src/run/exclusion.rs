@@ -33,11 +33,11 @@ enum Unit {
 /// The locks of the units that are being handled.
 #[derive(Default)]
 pub(super) struct Exclusion {
-    units: Mutex<HashMap<Unit, Claimed>>,
+    units: Mutex<HashMap<Unit, ClaimedLock>>,
 }
 
 #[derive(Default)]
-struct Claimed {
+struct ClaimedLock {
     lock: Arc<FairMutex<()>>,
     claims: usize,
 }

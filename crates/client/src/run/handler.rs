@@ -11,8 +11,8 @@ use tracing::Span;
 use super::failure::HandlerError;
 use crate::{ConsumerRecord, Error, ErrorKind, TraceContext, trace_context};
 
-type Handled = Result<(), HandlerError>;
-type Function = Box<dyn Fn(&[ConsumerRecord]) -> BoxFuture<'static, Handled> + Send + Sync>;
+type HandlerResult = Result<(), HandlerError>;
+type Function = Box<dyn Fn(&[ConsumerRecord]) -> BoxFuture<'static, HandlerResult> + Send + Sync>;
 type SpanFactory = Box<dyn Fn(&ConsumerRecord, u32) -> Span + Send + Sync>;
 
 pub(super) struct Handler {
@@ -32,7 +32,7 @@ impl Handler {
     }
 
     /// Calls the handler once. A panic or a timeout counts as its error.
-    pub(super) async fn call(&self, records: &[ConsumerRecord]) -> Handled {
+    pub(super) async fn call(&self, records: &[ConsumerRecord]) -> HandlerResult {
         let context = match records {
             [record] => TraceContext::from_headers(record.headers()),
             // The records of a batch belong to different traces.
@@ -49,7 +49,7 @@ impl Handler {
         .await
     }
 
-    async fn call_with_timeout(&self, records: &[ConsumerRecord]) -> Handled {
+    async fn call_with_timeout(&self, records: &[ConsumerRecord]) -> HandlerResult {
         let handling = (self.function)(records);
         let Some(timeout) = self.timeout else {
             return handling.await;

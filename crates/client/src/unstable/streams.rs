@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::group::offsets::Pending;
+use crate::group::offsets::PendingOffsetPolicy;
 use crate::{Admin, AdminError, GroupOffset, TopicPartition};
 
 /// Returns a group's committed offsets of these partitions, or of all, without waiting for open
@@ -13,7 +13,7 @@ pub async fn last_committed(
     partitions: Option<&[TopicPartition]>,
 ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
     admin
-        .fetch_group_offsets(group, None, partitions, Pending::Ignore)
+        .fetch_group_offsets(group, None, partitions, PendingOffsetPolicy::Ignore)
         .await
 }
 

@@ -7,7 +7,7 @@ use klamm_protocol::messages::write_txn_markers_response::{
 use klamm_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use klamm_protocol::{ApiKey, ErrorCode};
 
-use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC};
+use crate::scripted::fake_broker::{FakeCluster, IncomingRequest, Reply, TOPIC};
 
 const FENCED_PRODUCER: i64 = 2;
 
@@ -41,7 +41,7 @@ async fn each_transaction_of_a_partition_gets_one_marker_and_a_refusal_is_report
     assert_eq!(outcomes, [(partition, Err(refusal))]);
 }
 
-fn producer_of(request: &Incoming) -> i64 {
+fn producer_of(request: &IncomingRequest) -> i64 {
     let request: WriteTxnMarkersRequest<'_> = request.decode();
     request.markers[0].producer_id
 }

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
+use crate::scripted::fake_broker::{
+    FakeCluster, IncomingRequest, Reply, TOPIC, TOPIC_ID, metadata,
+};
 use crate::scripted::grouping::{COMMITTED_EPOCH, offset_fetch};
 use klamm_client::{
     CompactedLog, CompactedLogError, ConsumeError, Consumer, ConsumerConfig, ErrorCode, Event,
@@ -59,7 +61,7 @@ fn batch_of(offset: i64, leader_epoch: i32, compression: Compression) -> Vec<u8>
 }
 
 /// The session epoch and, if the request names it, the offset of the partition.
-fn asked(request: &Incoming) -> (i32, Option<i64>) {
+fn asked(request: &IncomingRequest) -> (i32, Option<i64>) {
     let request: FetchRequest<'_> = request.decode();
     let offset = request
         .topics
@@ -83,7 +85,7 @@ fn answer(session_id: i32, partition: PartitionData<'static>) -> Reply {
 }
 
 /// The offset asked for, and the epoch of what is before it.
-fn asked_behind(request: &Incoming) -> (i64, i32) {
+fn asked_behind(request: &IncomingRequest) -> (i64, i32) {
     let asked = &request.decode::<FetchRequest<'_>>().topics[0].partitions[0];
     (asked.fetch_offset, asked.last_fetched_epoch)
 }
@@ -127,7 +129,7 @@ impl Log {
         }
     }
 
-    fn fetch(&self, request: &Incoming) -> Reply {
+    fn fetch(&self, request: &IncomingRequest) -> Reply {
         let (_, offset) = asked(request);
         let mut positions = self.positions.lock().expect("no panic");
         let position = positions
@@ -373,7 +375,7 @@ async fn a_new_leaders_low_high_watermark_is_not_the_end() {
 }
 
 /// Answers offset look-ups: earliest 3, latest 50, timestamps 20.
-fn list_offsets(request: &Incoming) -> Reply {
+fn list_offsets(request: &IncomingRequest) -> Reply {
     let request: ListOffsetsRequest<'_> = request.decode();
     let offset = match request.topics[0].partitions[0].timestamp {
         -2 => 3,
@@ -593,7 +595,7 @@ async fn a_compacted_log_stops_at_a_damaged_batch_and_tells_those_that_wait() {
 }
 
 /// Partitions 0 and 1 as they are asked for: with their offsets.
-fn all_asked(request: &Incoming) -> Vec<(i32, i64)> {
+fn all_asked(request: &IncomingRequest) -> Vec<(i32, i64)> {
     let request: FetchRequest<'_> = request.decode();
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     partitions

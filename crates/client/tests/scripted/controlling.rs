@@ -11,7 +11,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
-use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, metadata};
+use crate::scripted::fake_broker::{FakeCluster, IncomingRequest, Reply, metadata};
 
 fn admin(bootstrap: &str, servers: &str) -> Admin {
     let quick = ("retry.backoff.ms", "1");
@@ -131,7 +131,7 @@ async fn controllers_are_asked_for_the_active_one() {
 }
 
 /// Both nodes as controllers, the second one active.
-fn controllers(request: &Incoming) -> DescribeClusterResponse<'static> {
+fn controllers(request: &IncomingRequest) -> DescribeClusterResponse<'static> {
     assert_eq!(request.decode::<DescribeClusterRequest>().endpoint_type, 2);
     let node = |(index, port): (usize, &u16)| DescribeClusterBroker {
         broker_id: index as i32 + 1,

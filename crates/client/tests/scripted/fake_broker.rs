@@ -24,7 +24,7 @@ pub(crate) const TOPIC_ID: Uuid = Uuid::from_u128(0x1234);
 
 /// A request as it came.
 #[derive(Debug, Clone)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingRequest {
     /// The broker's id.
     pub(crate) broker: i32,
     /// The ports of all brokers, by id from 1.
@@ -36,7 +36,7 @@ pub(crate) struct Incoming {
     body: Vec<u8>,
 }
 
-impl Incoming {
+impl IncomingRequest {
     /// The request itself.
     pub(crate) fn decode<'a, R: Decode<'a>>(&'a self) -> R {
         R::decode(&mut Reader::new(&self.body), self.version)
@@ -65,12 +65,12 @@ impl Reply {
 }
 
 /// Looks at a request first; `None` leaves it to the healthy broker.
-pub(crate) type Script = dyn Fn(&Incoming) -> Option<Reply> + Send + Sync;
+pub(crate) type Script = dyn Fn(&IncomingRequest) -> Option<Reply> + Send + Sync;
 
 /// A cluster of fake brokers with ids from 1.
 pub(crate) struct FakeCluster {
     ports: Vec<u16>,
-    log: Arc<Mutex<Vec<Incoming>>>,
+    log: Arc<Mutex<Vec<IncomingRequest>>>,
 }
 
 struct Broker {
@@ -78,7 +78,7 @@ struct Broker {
     ports: Vec<u16>,
     partitions: i32,
     script: Arc<Script>,
-    log: Arc<Mutex<Vec<Incoming>>>,
+    log: Arc<Mutex<Vec<IncomingRequest>>>,
 }
 
 impl FakeCluster {
@@ -86,7 +86,7 @@ impl FakeCluster {
     pub(crate) async fn start(
         brokers: usize,
         partitions: i32,
-        script: impl Fn(&Incoming) -> Option<Reply> + Send + Sync + 'static,
+        script: impl Fn(&IncomingRequest) -> Option<Reply> + Send + Sync + 'static,
     ) -> Self {
         let mut listeners = Vec::new();
         for _ in 0..brokers {
@@ -121,7 +121,7 @@ impl FakeCluster {
     }
 
     /// All requests of a kind, in the order in which they came.
-    pub(crate) fn received(&self, key: ApiKey) -> Vec<Incoming> {
+    pub(crate) fn received(&self, key: ApiKey) -> Vec<IncomingRequest> {
         self.log
             .lock()
             .expect("no panic")
@@ -147,7 +147,7 @@ impl Broker {
             let (key, header) = header::decode_request(&mut reader).expect("a request");
             let version = header.request_api_version;
             let body = reader.remaining().to_vec();
-            let request = Incoming {
+            let request = IncomingRequest {
                 broker: self.id,
                 ports: self.ports.clone(),
                 connection,
@@ -171,7 +171,7 @@ impl Broker {
         }
     }
 
-    fn healthy(&self, request: &Incoming) -> Reply {
+    fn healthy(&self, request: &IncomingRequest) -> Reply {
         match request.key {
             ApiKey::ApiVersions => Reply::answer(api_versions(ApiKey::ALL)),
             ApiKey::Metadata => Reply::answer(metadata(&self.ports, self.partitions, |_| (1, 0))),

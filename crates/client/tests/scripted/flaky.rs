@@ -14,7 +14,7 @@ use klamm_protocol::messages::{ProduceRequest, ProduceResponse};
 use klamm_random::Random;
 use klamm_records::{Batch, BatchHeader, DecompressLimits, RecordIter};
 
-use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID};
+use crate::scripted::fake_broker::{FakeCluster, IncomingRequest, Reply, TOPIC, TOPIC_ID};
 
 const PARTITIONS: i32 = 3;
 const RECORDS: usize = 600;
@@ -85,7 +85,7 @@ impl Flaky {
         }
     }
 
-    fn produce(&mut self, request: &Incoming) -> Reply {
+    fn produce(&mut self, request: &IncomingRequest) -> Reply {
         if self.random.percent(3) {
             return Reply::Close;
         }

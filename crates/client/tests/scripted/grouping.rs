@@ -23,7 +23,9 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, Uuid};
 
-use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
+use crate::scripted::fake_broker::{
+    FakeCluster, IncomingRequest, Reply, TOPIC, TOPIC_ID, metadata,
+};
 
 /// The leader epoch that was committed with the offset.
 pub(crate) const COMMITTED_EPOCH: i32 = 3;
@@ -35,7 +37,7 @@ struct Coordinator {
 }
 
 impl Coordinator {
-    fn reply(&self, request: &Incoming) -> Option<Reply> {
+    fn reply(&self, request: &IncomingRequest) -> Option<Reply> {
         match request.key {
             ApiKey::JoinGroup => Some(join(request, 1)),
             ApiKey::SyncGroup => Some(sync(request)),
@@ -64,7 +66,7 @@ impl Coordinator {
 }
 
 /// Asks for the name first, then makes the member the leader of itself.
-fn join(request: &Incoming, generation_id: i32) -> Reply {
+fn join(request: &IncomingRequest, generation_id: i32) -> Reply {
     let request: JoinGroupRequest<'_> = request.decode();
     if request.member_id.is_empty() {
         let error_code = ErrorCode::MEMBER_ID_REQUIRED;
@@ -92,7 +94,7 @@ fn join(request: &Incoming, generation_id: i32) -> Reply {
 }
 
 /// Gives the leader's own assignment back.
-fn sync(request: &Incoming) -> Reply {
+fn sync(request: &IncomingRequest) -> Reply {
     let request: SyncGroupRequest<'_> = request.decode();
     let assignment = request
         .assignments

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID};
+use crate::scripted::fake_broker::{FakeCluster, IncomingRequest, Reply, TOPIC, TOPIC_ID};
 use klamm_client::{Delivery, DeliveryError, ErrorCode, Producer, ProducerConfig, ProducerRecord};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::produce_response::{
@@ -32,7 +32,7 @@ async fn send(producer: &Producer, value: &str) -> Delivery {
 }
 
 /// The header of the only batch in a produce request.
-fn batch(request: &Incoming) -> BatchHeader {
+fn batch(request: &IncomingRequest) -> BatchHeader {
     let request: ProduceRequest<'_> = request.decode();
     let records = request.topic_data[0].partition_data[0]
         .records

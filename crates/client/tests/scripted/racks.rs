@@ -11,11 +11,13 @@ use klamm_protocol::messages::{FetchRequest, FetchResponse};
 use klamm_protocol::{ApiKey, Records};
 use klamm_records::{BatchBuilder, NewRecord};
 
-use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID, metadata};
+use crate::scripted::fake_broker::{
+    FakeCluster, IncomingRequest, Reply, TOPIC, TOPIC_ID, metadata,
+};
 use crate::waits::soon;
 
 /// Broker 1 is in the rack `a` and leads the even partitions; broker 2 is in `b` and leads the odd ones.
-fn two_racks(request: &Incoming) -> Reply {
+fn two_racks(request: &IncomingRequest) -> Reply {
     let mut answer = metadata(&request.ports, 4, |partition| (1 + partition % 2, 0));
     (answer.brokers[0].rack, answer.brokers[1].rack) = (Some("a".into()), Some("b".into()));
     answer.topics[0]
@@ -26,7 +28,7 @@ fn two_racks(request: &Incoming) -> Reply {
 }
 
 /// A record's value is the id of the broker that served it. The follower has only two records.
-fn fetch(request: &Incoming) -> Reply {
+fn fetch(request: &IncomingRequest) -> Reply {
     let asked: FetchRequest<'_> = request.decode();
     let offset = asked.topics[0].partitions[0].fetch_offset;
     let mut partition = PartitionData {

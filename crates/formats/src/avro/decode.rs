@@ -9,7 +9,7 @@ use std::borrow::Cow;
 
 use super::binary::{take_bytes, take_item_count};
 use super::logical::Logical;
-use super::resolution::{Resolved, TypeInSchema, field_index};
+use super::resolution::{ResolvedType, TypeInSchema, field_index};
 use super::{Avro, Field, Id, Kind, Type, take_long};
 use crate::ValueError;
 use crate::footprint::{Allowance, VALUE_BYTES};
@@ -135,11 +135,11 @@ impl<'a, 'l> Decoder<'a, 'l> {
             _ => writer,
         };
 
-        let resolved = reader.map_or(Resolved::Unresolved, |reader| {
+        let resolved = reader.map_or(ResolvedType::Unresolved, |reader| {
             reader.resolve(writer, written.of())
         });
         let read = match resolved {
-            Resolved::As(id) => reader.map(|reader| reader.to(id)),
+            ResolvedType::As(id) => reader.map(|reader| reader.to(id)),
             _ => None,
         };
         let content = if is_bare {
@@ -155,8 +155,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
             content,
         };
         match (resolved, reader) {
-            (Resolved::As(id), Some(reader)) => self.adopt(&mut node, reader, id)?,
-            (Resolved::Foreign, _) => node.origin = Origin::Foreign,
+            (ResolvedType::As(id), Some(reader)) => self.adopt(&mut node, reader, id)?,
+            (ResolvedType::Foreign, _) => node.origin = Origin::Foreign,
             _ => {}
         }
 

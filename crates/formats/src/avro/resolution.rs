@@ -14,7 +14,7 @@ pub(super) struct TypeInSchema<'a> {
 }
 
 /// The result of resolving a writer's type against a reader's.
-pub(super) enum Resolved {
+pub(super) enum ResolvedType {
     /// It is read as this type of the reader's schema.
     As(Id),
     /// It is a record that the reader does not know, in a place where records differ by their names.
@@ -41,24 +41,24 @@ impl<'a> TypeInSchema<'a> {
     }
 
     /// Finds the type that reads `written`, which is one of the branches of `writer`.
-    pub(super) fn resolve(self, writer: Self, written: &Type) -> Resolved {
+    pub(super) fn resolve(self, writer: Self, written: &Type) -> ResolvedType {
         let of = |id: &Id| &self.avro.types[*id];
         let ranked = self.branches().iter();
         let closest = ranked
             .filter_map(|id| Some((distance(of(id), written)?, *id)))
             .min_by_key(|(distance, _)| *distance);
         if let Some((_, id)) = closest {
-            return Resolved::As(id);
+            return ResolvedType::As(id);
         }
 
         // A name decides nothing if each side has only one type of this kind.
         let mut own = self.alike(written);
         match own.next() {
             Some(id) if own.next().is_none() && writer.alike(written).count() == 1 => {
-                Resolved::As(id)
+                ResolvedType::As(id)
             }
-            Some(_) if written.is_record() => Resolved::Foreign,
-            _ => Resolved::Unresolved,
+            Some(_) if written.is_record() => ResolvedType::Foreign,
+            _ => ResolvedType::Unresolved,
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use super::resolution::{Resolved, TypeInSchema, field_index};
+use super::resolution::{ResolvedType, TypeInSchema, field_index};
 use super::{Avro, Id, Kind, Type};
 
 /// A type of each schema, in the same place.
@@ -63,7 +63,7 @@ fn is_alike(own: TypeInSchema<'_>, earlier: TypeInSchema<'_>) -> bool {
                 && (0..old.len()).all(|index| field_index(fields, old, index) == Some(index))
         }
         (Kind::Union(branches), Kind::Union(old)) => {
-            let stays = |(branch, old): (&Id, &Id)| matches!(own.resolve(earlier, earlier.to(*old).of()), Resolved::As(id) if id == *branch);
+            let stays = |(branch, old): (&Id, &Id)| matches!(own.resolve(earlier, earlier.to(*old).of()), ResolvedType::As(id) if id == *branch);
             branches.len() == old.len() && branches.iter().zip(old).all(stays)
         }
         (Kind::Enum { symbols, .. }, Kind::Enum { symbols: old, .. }) => symbols == old,

@@ -10,7 +10,7 @@ use crate::ValueError;
 use crate::json::PRIVATE_TYPES;
 use crate::json::digits::{self, LongAs};
 
-type Captured = Result<Given<'static>, ValueError>;
+type CaptureResult = Result<Given<'static>, ValueError>;
 
 pub(super) struct Capture;
 
@@ -32,7 +32,7 @@ pub(super) struct Members {
 
 macro_rules! integers {
     ($($method:ident $of:ty),*) => {$(
-        fn $method(self, number: $of) -> Captured {
+        fn $method(self, number: $of) -> CaptureResult {
             Ok(Given::Integer(number.into()))
         }
     )*};
@@ -52,7 +52,7 @@ impl Serializer for Capture {
     integers!(serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64);
     integers!(serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64);
 
-    fn serialize_i128(self, number: i128) -> Captured {
+    fn serialize_i128(self, number: i128) -> CaptureResult {
         if (i64::MIN.into()..=u64::MAX.into()).contains(&number) {
             Ok(Given::Integer(number))
         } else {
@@ -60,54 +60,59 @@ impl Serializer for Capture {
         }
     }
 
-    fn serialize_u128(self, number: u128) -> Captured {
+    fn serialize_u128(self, number: u128) -> CaptureResult {
         match u64::try_from(number) {
             Ok(number) => self.serialize_u64(number),
             Err(_) => Ok(Given::Digits(number.to_string())),
         }
     }
 
-    fn serialize_bool(self, truth: bool) -> Captured {
+    fn serialize_bool(self, truth: bool) -> CaptureResult {
         Ok(Given::Boolean(truth))
     }
 
-    fn serialize_f32(self, number: f32) -> Captured {
+    fn serialize_f32(self, number: f32) -> CaptureResult {
         Ok(Given::Double(digits::widened(number)))
     }
 
-    fn serialize_f64(self, number: f64) -> Captured {
+    fn serialize_f64(self, number: f64) -> CaptureResult {
         Ok(Given::Double(number))
     }
 
-    fn serialize_char(self, letter: char) -> Captured {
+    fn serialize_char(self, letter: char) -> CaptureResult {
         Ok(Given::Text(letter.to_string().into()))
     }
 
-    fn serialize_str(self, text: &str) -> Captured {
+    fn serialize_str(self, text: &str) -> CaptureResult {
         Ok(Given::Text(text.to_owned().into()))
     }
 
-    fn serialize_bytes(self, bytes: &[u8]) -> Captured {
+    fn serialize_bytes(self, bytes: &[u8]) -> CaptureResult {
         Ok(Given::Bytes(bytes.to_vec().into()))
     }
 
-    fn serialize_none(self) -> Captured {
+    fn serialize_none(self) -> CaptureResult {
         Ok(Given::Null)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Captured {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> CaptureResult {
         value.serialize(self)
     }
 
-    fn serialize_unit(self) -> Captured {
+    fn serialize_unit(self) -> CaptureResult {
         Ok(Given::Null)
     }
 
-    fn serialize_unit_struct(self, _: &'static str) -> Captured {
+    fn serialize_unit_struct(self, _: &'static str) -> CaptureResult {
         Ok(Given::Null)
     }
 
-    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Captured {
+    fn serialize_unit_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+    ) -> CaptureResult {
         Ok(Given::Symbol(variant))
     }
 
@@ -115,7 +120,7 @@ impl Serializer for Capture {
         self,
         _: &'static str,
         value: &T,
-    ) -> Captured {
+    ) -> CaptureResult {
         value.serialize(self)
     }
 
@@ -125,7 +130,7 @@ impl Serializer for Capture {
         _: u32,
         variant: &'static str,
         value: &T,
-    ) -> Captured {
+    ) -> CaptureResult {
         Ok(in_variant(Some(variant), value.serialize(self)?))
     }
 
@@ -195,7 +200,7 @@ macro_rules! items {
                 Ok(())
             }
 
-            fn end(self) -> Captured {
+            fn end(self) -> CaptureResult {
                 Ok(in_variant(self.variant, Given::List(self.items)))
             }
         }
@@ -220,7 +225,7 @@ macro_rules! fields {
                 Ok(())
             }
 
-            fn end(self) -> Captured {
+            fn end(self) -> CaptureResult {
                 self.finish()
             }
         }
@@ -252,7 +257,7 @@ impl ser::SerializeMap for Members {
         Ok(())
     }
 
-    fn end(self) -> Captured {
+    fn end(self) -> CaptureResult {
         self.finish()
     }
 }
@@ -262,7 +267,7 @@ impl Members {
         self.members.push(Member { name, value });
     }
 
-    fn finish(self) -> Captured {
+    fn finish(self) -> CaptureResult {
         if self
             .name
             .is_some_and(|name| name.starts_with(PRIVATE_TYPES))

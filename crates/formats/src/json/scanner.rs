@@ -53,7 +53,7 @@ pub(super) struct Scanner<'j> {
 
 /// A stack that says of each open level whether it is an object. The innermost 64 levels need no allocation.
 #[derive(Default)]
-struct Nesting {
+struct NestingStack {
     depth: usize,
     innermost: u64,
     outer: Vec<u64>,
@@ -186,7 +186,7 @@ impl<'j> Scanner<'j> {
     }
 
     fn value(&mut self, sink: &mut impl Sink) -> Result<(), Problem> {
-        let mut nesting = Nesting::default();
+        let mut nesting = NestingStack::default();
         loop {
             let first = self.peek().ok_or(CUT_SHORT)?;
             let start = self.at;
@@ -418,7 +418,7 @@ pub(super) fn unescape(mut rest: &str, out: &mut String) -> Result<(), Problem> 
     Ok(())
 }
 
-impl Nesting {
+impl NestingStack {
     const LEVELS_PER_WORD: usize = u64::BITS as usize;
 
     #[inline]

@@ -9,7 +9,8 @@ use url::Url;
 
 use super::{Client, Error, Failure, interpret};
 
-pub(crate) type Local = Arc<dyn Fn(LocalRequest) -> BoxFuture<'static, LocalAnswer> + Send + Sync>;
+pub(crate) type LocalHandler =
+    Arc<dyn Fn(LocalRequest) -> BoxFuture<'static, LocalAnswer> + Send + Sync>;
 
 /// A request of the REST API.
 #[allow(missing_docs)]
@@ -30,7 +31,7 @@ pub struct LocalAnswer {
 impl Client {
     /// Returns a client whose requests go to a function.
     #[doc(hidden)]
-    pub fn local(local: Local) -> Result<Self, Error> {
+    pub fn local(local: LocalHandler) -> Result<Self, Error> {
         Ok(Self {
             local: Some(local),
             ..Self::new("http://localhost")?
@@ -39,7 +40,7 @@ impl Client {
 }
 
 pub(super) async fn call(
-    local: &Local,
+    local: &LocalHandler,
     method: &Method,
     url: &Url,
     body: &Value,

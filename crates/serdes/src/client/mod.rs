@@ -43,7 +43,7 @@ pub struct Client {
     /// The `Authorization` of the settings. The login in a node's URL overrides it.
     login: Option<HeaderValue>,
     /// A function that answers the requests in this process, in place of HTTP.
-    local: Option<local::Local>,
+    local: Option<local::LocalHandler>,
     /// The `Authorization` of the user for whom a server calls.
     caller: Option<HeaderValue>,
 }

@@ -37,7 +37,7 @@ pub struct Deserializer {
     form: Form,
 }
 
-enum Decoded<'p> {
+enum DecodedPayload<'p> {
     Tree(Value),
     /// The bytes of a JSON record, which are not parsed yet.
     Text(&'p str),
@@ -182,8 +182,8 @@ impl Deserializer {
     /// the schema's order if the program turns on `preserve_order` of `serde_json`, and are sorted otherwise.
     pub async fn to_json(&mut self, payload: Payload<'_>) -> Result<Value, Error> {
         match self.decode(payload, Form::ForPeople).await? {
-            (_, Decoded::Tree(value)) => Ok(value),
-            (id, Decoded::Text(text)) => digits::parse(text.as_bytes(), LongAs::Text)
+            (_, DecodedPayload::Tree(value)) => Ok(value),
+            (id, DecodedPayload::Text(text)) => digits::parse(text.as_bytes(), LongAs::Text)
                 .map_err(|error| Error::Value(id, error.to_string())),
         }
     }
@@ -203,8 +203,8 @@ impl Deserializer {
 
     async fn text(&mut self, payload: Payload<'_>, form: Form) -> Result<String, Error> {
         match self.decode(payload, form).await? {
-            (_, Decoded::Tree(value)) => Ok(value.to_string()),
-            (id, Decoded::Text(text)) => match Raw::whole(text.as_bytes()) {
+            (_, DecodedPayload::Tree(value)) => Ok(value.to_string()),
+            (id, DecodedPayload::Text(text)) => match Raw::whole(text.as_bytes()) {
                 Ok(_) => Ok(compact(text)),
                 Err(error) => Err(Error::Value(id, error.to_string())),
             },
@@ -302,19 +302,19 @@ impl Deserializer {
         &mut self,
         mut payload: Payload<'p>,
         form: Form,
-    ) -> Result<(SchemaId, Decoded<'p>), Error> {
+    ) -> Result<(SchemaId, DecodedPayload<'p>), Error> {
         let Writer { id, codec } = self.load(&mut payload).await?;
         let bytes_max = self.bytes_max(payload);
 
         let decoded = match &*codec {
             Codec::Avro(avro) => {
                 let tree = avro.decode(payload.bytes, Reading::new(form, bytes_max));
-                Decoded::Tree(tree.map_err(|error| unfit(id, error))?)
+                DecodedPayload::Tree(tree.map_err(|error| unfit(id, error))?)
             }
-            Codec::Json(_) => Decoded::Text(json_text(id, payload, bytes_max)?),
+            Codec::Json(_) => DecodedPayload::Text(json_text(id, payload, bytes_max)?),
             Codec::Protobuf(file) => {
                 let message = protobuf_message(id, file, payload, bytes_max)?;
-                Decoded::Tree(protobuf_json(&message, form))
+                DecodedPayload::Tree(protobuf_json(&message, form))
             }
         };
         Ok((id, decoded))

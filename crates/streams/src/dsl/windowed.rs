@@ -15,7 +15,7 @@ use super::stream::KStream;
 use super::table::KTable;
 use crate::error::{ProcessResult, TopologyError};
 use crate::operators::{
-    Closing, FixedWindows, Fold, Merger, SessionAggregate, SessionView, SlidingAggregate,
+    CloseProgress, FixedWindows, Fold, Merger, SessionAggregate, SessionView, SlidingAggregate,
     StreamFold, StreamReduce, WindowAggregate, WindowView,
 };
 use crate::serde::{HasSerde, SessionWindowed, SharedSerde, TimeWindowed};
@@ -163,7 +163,7 @@ where
                     fold: fold.clone(),
                     emit,
                     sends_old: sends_old.clone(),
-                    closing: Closing::default(),
+                    closing: CloseProgress::default(),
                     output: None,
                     takes: PhantomData,
                 })
@@ -178,7 +178,7 @@ where
             fold: fold.clone(),
             emit,
             sends_old: sends_old.clone(),
-            closing: Closing::default(),
+            closing: CloseProgress::default(),
             output: None,
             takes: PhantomData,
         })

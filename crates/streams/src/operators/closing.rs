@@ -14,7 +14,7 @@ use crate::task::state::StoreSlot;
 use crate::task::{Context, NO_TIME, Unfinished, Watermark};
 
 /// An operator's own stream time, and how far it is with its final results. `T` is a row of its store.
-pub(crate) struct Closing<T> {
+pub(crate) struct CloseProgress<T> {
     observed: i64,
     next_look: i64,
     /// The close time of the last search for closed windows.
@@ -31,7 +31,7 @@ pub(crate) struct ClosedSpan {
     pub close_time: i64,
 }
 
-impl<T> Default for Closing<T> {
+impl<T> Default for CloseProgress<T> {
     fn default() -> Self {
         Self {
             observed: NO_TIME,
@@ -42,7 +42,7 @@ impl<T> Default for Closing<T> {
     }
 }
 
-impl<T> Closing<T> {
+impl<T> CloseProgress<T> {
     /// Notes a record's time; returns the time by which windows close.
     ///
     /// For final results, the times in a restored store count too. A late or repeated record would

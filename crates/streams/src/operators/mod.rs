@@ -22,7 +22,7 @@ mod windows;
 pub(crate) use self::aggregate::{Aggregate, Fold, StreamFold, StreamReduce};
 pub use self::async_calls::AsyncCalls;
 pub(crate) use self::async_calls::{AsyncMap, CallFn};
-pub(crate) use self::closing::Closing;
+pub(crate) use self::closing::CloseProgress;
 pub(crate) use self::foreign_key::{
     Announce, Answer, Receive, Respond, Response, ResponseSerde, Subscribe, Subscription,
     SubscriptionSerde,

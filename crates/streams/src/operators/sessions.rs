@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::{ClosedSpan, Closing};
+use super::closing::{CloseProgress, ClosedSpan};
 use super::view::{Getter, TableView, Value};
 use crate::error::{ProcessResult, SerdeError};
 use crate::operators::Switch;
 use crate::record::Headers;
 use crate::serde::{SharedSerde, to_bytes};
-use crate::task::state::session::{self, Found};
+use crate::task::state::session::{self, SessionEntry};
 use crate::task::state::{FlushListener, Scratch, StoreSlot, serdes};
 use crate::task::{Context, Flow, NO_TIME, Node, Watermark};
 use crate::windows::{EmitStrategy, SessionWindows, Window, Windowed};
@@ -130,7 +130,7 @@ pub(crate) struct SessionAggregate<K, V, A, F> {
     merge: Merger<K, A>,
     emit: EmitStrategy,
     sends_old: Switch,
-    closing: Closing<Found>,
+    closing: CloseProgress<SessionEntry>,
     rows: Option<Rc<Rows<K, A>>>,
     takes: PhantomData<fn(V)>,
 }
@@ -155,7 +155,7 @@ where
             merge,
             emit,
             sends_old,
-            closing: Closing::default(),
+            closing: CloseProgress::default(),
             rows: None,
             takes: PhantomData,
         }
@@ -180,7 +180,7 @@ where
         let mut merged = own;
         let mut aggregate = self.fold.start();
         let mut sessions = Vec::new();
-        for Found { window, row, .. } in
+        for SessionEntry { window, row, .. } in
             session::find(&rows.slot, &key_bytes, time - gap, time.saturating_add(gap))?
         {
             let value = rows.decode(&row)?;
@@ -248,7 +248,7 @@ where
                 .then(|| session::closed(&rows.slot, (from, to)))
                 .transpose()?)
         };
-        let send = |found: &Found| {
+        let send = |found: &SessionEntry| {
             let windowed = Windowed {
                 key: rows.key.deserialize(&found.key)?,
                 window: found.window,

@@ -11,13 +11,13 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::{ClosedSpan, Closing};
+use super::closing::{CloseProgress, ClosedSpan};
 use super::view::Value;
 use super::window_output::WindowOutput;
 use crate::error::ProcessResult;
 use crate::operators::Switch;
 use crate::record::Headers;
-use crate::task::state::window::{self, Found};
+use crate::task::state::window::{self, WindowEntry};
 use crate::task::{Context, Flow, NO_TIME, Node, Watermark};
 use crate::windows::{EmitStrategy, SlidingWindows};
 
@@ -27,7 +27,7 @@ pub(crate) struct SlidingAggregate<K, V, A, F> {
     pub fold: Arc<F>,
     pub emit: EmitStrategy,
     pub sends_old: Switch,
-    pub closing: Closing<Found>,
+    pub closing: CloseProgress<WindowEntry>,
     pub output: Option<WindowOutput<K, A>>,
     pub takes: PhantomData<fn(V)>,
 }
@@ -352,7 +352,7 @@ where
                 .then(|| window::closed(store, (from, to)))
                 .transpose()?)
         };
-        let send = |found: &Found| output.forward_final(context, flow, found);
+        let send = |found: &WindowEntry| output.forward_final(context, flow, found);
         self.closing.emit(context, store, close_time, find, send)
     }
 }

@@ -17,7 +17,7 @@ use crate::error::{OperatorError, ProcessResult};
 use crate::limits::OUTPUTS_PER_RUN;
 use crate::record::Headers;
 use crate::serde::{SharedSerde, read_list};
-use crate::task::state::window::{self, Found};
+use crate::task::state::window::{self, WindowEntry};
 use crate::task::state::{Contents, Row, Scratch, StoreSlot, append, serdes};
 use crate::task::{Context, Flow, JoinClock, Node, Unfinished, Watermark};
 use crate::windows::JoinWindows;
@@ -149,11 +149,11 @@ impl<K, T, U, R> Clone for JoinSide<K, T, U, R> {
 pub(crate) struct StreamJoin<K, T, U, R> {
     side: JoinSide<K, T, U, R>,
     /// `None` only before `init`.
-    open: Option<Open<K, U>>,
+    open: Option<OpenJoin<K, U>>,
     takes: PhantomData<fn(T) -> R>,
 }
 
-struct Open<K, U> {
+struct OpenJoin<K, U> {
     clock: Rc<JoinClock>,
     other: Rc<StoreSlot>,
     key: SharedSerde<K>,
@@ -231,7 +231,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         &self,
         context: &Context<'_>,
         flow: Flow<'_>,
-        open: &Open<K, U>,
+        open: &OpenJoin<K, U>,
         slot: &StoreSlot,
     ) -> ProcessResult {
         let (_, after) = self.reach();
@@ -252,7 +252,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         &self,
         context: &Context<'_>,
         flow: Flow<'_>,
-        open: &Open<K, U>,
+        open: &OpenJoin<K, U>,
         slot: &StoreSlot,
         search: Search,
     ) -> ProcessResult {
@@ -365,7 +365,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         &self,
         context: &Context<'_>,
         flow: Flow<'_>,
-        open: &Open<K, U>,
+        open: &OpenJoin<K, U>,
         waiting: &[u8],
         row: &[u8],
     ) -> ProcessResult {
@@ -392,8 +392,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         &self,
         context: &Context<'_>,
         flow: Flow<'_>,
-        open: &Open<K, U>,
-        partner: &Found,
+        open: &OpenJoin<K, U>,
+        partner: &WindowEntry,
     ) -> ProcessResult {
         // The partner has a result now, so it must not get another one with null later.
         if let Some(slot) = &open.waiting {
@@ -412,7 +412,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         &self,
         context: &Context<'_>,
         flow: Flow<'_>,
-        open: &Open<K, U>,
+        open: &OpenJoin<K, U>,
         (key, to): (&[u8], i64),
     ) -> ProcessResult {
         let time = context.closing_time(open.clock.stream_time.get());
@@ -465,7 +465,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             .map(|name| context.store(name))
             .transpose()?
             .cloned();
-        self.open = Some(Open {
+        self.open = Some(OpenJoin {
             clock,
             other,
             key,
@@ -554,7 +554,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
     /// A record without a partner leaves with its own timestamp.
     fn passes(&self, context: &Context<'_>, watermark: Watermark) -> i64 {
         let time = watermark.time;
-        let Some(Open {
+        let Some(OpenJoin {
             clock,
             waiting: Some(waiting),
             ..

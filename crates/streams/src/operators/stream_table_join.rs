@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::view::Getter;
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
-use crate::task::state::{Buffered, Contents, Parts, StoreSlot, serdes, storage};
+use crate::task::state::{BufferedRecord, Contents, Parts, StoreSlot, serdes, storage};
 use crate::task::{Context, Flow, NO_TIME, Node, Watermark};
 
 /// Finds the table's key for a record.
@@ -232,7 +232,7 @@ fn due(
     context: &Context<'_>,
     slot: &StoreSlot,
     grace_ms: i64,
-) -> Option<(Vec<u8>, Vec<u8>, Buffered)> {
+) -> Option<(Vec<u8>, Vec<u8>, BufferedRecord)> {
     match &*slot.contents.borrow() {
         Contents::Joins(buffer) => {
             let time = context.closing_time(buffer.observed().unwrap_or(NO_TIME));
@@ -275,7 +275,7 @@ where
             .transpose()?;
         let new = new.as_deref().map(Into::into);
         // The format is shared with `suppress`, which buffers changes of a table. A stream has no old values.
-        let record = Buffered::of(context, Parts { old: None, new });
+        let record = BufferedRecord::of(context, Parts { old: None, new });
         let is_buffered = match &mut *slot.contents.borrow_mut() {
             Contents::Joins(buffer) => buffer
                 .put(

@@ -7,7 +7,8 @@ use super::view::{Getter, TableView, Value};
 use crate::error::{OperatorError, ProcessResult, TableError};
 use crate::serde::{SharedSerde, to_bytes};
 use crate::task::state::{
-    Blob, BufferSize, Buffered, ChangeBuffer, Contents, Parts, Scratch, StoreSlot, serdes, storage,
+    Blob, BufferSize, BufferedRecord, ChangeBuffer, Contents, Parts, Scratch, StoreSlot, serdes,
+    storage,
 };
 use crate::task::{Context, Flow, Node, Unfinished, Watermark};
 
@@ -121,7 +122,7 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
         forwarded
     }
 
-    fn forward(&self, context: &Context<'_>, key: &[u8], record: Buffered) -> ProcessResult {
+    fn forward(&self, context: &Context<'_>, key: &[u8], record: BufferedRecord) -> ProcessResult {
         let Some((_, key_serde, value_serde)) = &self.slot else {
             return Ok(());
         };
@@ -177,7 +178,7 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
         let key = self.scratch.serialize(&**key_serde, key)?;
         // A key that is buffered already gets the new record but keeps its time, so updates do not extend its wait.
         try_with_buffer(slot, |buffer| {
-            buffer.put(time, key, Buffered::of(context, parts))
+            buffer.put(time, key, BufferedRecord::of(context, parts))
         })?;
 
         self.emit_expired(context, slot)?;

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use super::view::{Forwarded, Getter, StoreGetter, TableOutput, TableView, Value};
+use super::view::{ForwardedRow, Getter, StoreGetter, TableOutput, TableView, Value};
 use crate::error::ProcessResult;
 use crate::operators::Switch;
 use crate::task::{Context, Flow, Node};
@@ -126,7 +126,7 @@ impl<K, T, U, R> TableJoiner<K, T, U, R> {
 
     /// Returns the row of the other side to join with.
     fn other_row(&self, context: &Context<'_>, key: &K) -> ProcessResult<Value<U>> {
-        let Forwarded { value, is_behind } = self.other.get_forwarded(context, key)?;
+        let ForwardedRow { value, is_behind } = self.other.get_forwarded(context, key)?;
         // An update that is held back will be forwarded in any case. Using it now spares a result of a new and an
         // old row, unless an aggregate below needs each result's true predecessor.
         if is_behind && value.is_some() && !self.view.sends_old.is_on() {

@@ -11,7 +11,7 @@ use crate::task::{Context, Flow};
 pub(crate) type Value<V> = Option<(V, i64)>;
 
 /// A row as it was last forwarded.
-pub(crate) struct Forwarded<V> {
+pub(crate) struct ForwardedRow<V> {
     pub value: Value<V>,
     /// Whether a cache holds a change of it back.
     pub is_behind: bool,
@@ -27,7 +27,7 @@ pub(crate) trait Getter<K, V> {
     ///
     /// A join of tables must read this way. A newer row may vanish before it is forwarded, and nothing would take
     /// its result back. Two sides that have both changed would each skip the deletion, or each add the result.
-    fn get_forwarded(&self, context: &Context<'_>, key: &K) -> ProcessResult<Forwarded<V>> {
+    fn get_forwarded(&self, context: &Context<'_>, key: &K) -> ProcessResult<ForwardedRow<V>> {
         let stores = &context.graph.stores;
         for store in stores {
             store.read_forwarded();
@@ -40,7 +40,7 @@ pub(crate) trait Getter<K, V> {
             is_behind |= store.read_newest();
         }
 
-        Ok(Forwarded {
+        Ok(ForwardedRow {
             value: value?,
             is_behind,
         })

@@ -7,7 +7,7 @@ use crate::error::{ProcessResult, SerdeError};
 use crate::operators::Switch;
 use crate::record::Headers;
 use crate::serde::SharedSerde;
-use crate::task::state::window::{self, Found};
+use crate::task::state::window::{self, WindowEntry};
 use crate::task::state::{Blob, FlushListener, Scratch, StoreSlot, decode_row, serdes};
 use crate::task::{Context, Flow};
 use crate::windows::{EmitStrategy, Window, Windowed};
@@ -142,7 +142,7 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
         &self,
         context: &Context<'_>,
         flow: Flow<'_>,
-        found: &Found,
+        found: &WindowEntry,
     ) -> ProcessResult {
         let (value, timestamp) = self.rows.decode(&found.row)?;
         let windowed = self.rows.windowed(&found.key, found.start)?;

@@ -4,13 +4,13 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::{ClosedSpan, Closing};
+use super::closing::{CloseProgress, ClosedSpan};
 use super::window_output::WindowOutput;
 use crate::error::ProcessResult;
 use crate::operators::Switch;
 use crate::record::Headers;
 use crate::task::state::StoreSlot;
-use crate::task::state::window::{self, Found};
+use crate::task::state::window::{self, WindowEntry};
 use crate::task::{Context, Flow, NO_TIME, Node, Watermark};
 use crate::windows::{EmitStrategy, TimeWindows, UnlimitedWindows, Window};
 
@@ -55,7 +55,11 @@ impl FixedWindows {
     }
 
     /// Returns the rows of the windows that have closed in a span; `None` if no window has.
-    fn closed(self, store: &StoreSlot, span: ClosedSpan) -> ProcessResult<Option<Vec<Found>>> {
+    fn closed(
+        self,
+        store: &StoreSlot,
+        span: ClosedSpan,
+    ) -> ProcessResult<Option<Vec<WindowEntry>>> {
         let size = self.size_ms();
         let to = span.close_time - size;
         let from = span.sent_until.map_or(0, |last| (last - size).max(0) + 1);
@@ -75,7 +79,7 @@ pub(crate) struct WindowAggregate<K, V, A, F> {
     pub fold: Arc<F>,
     pub emit: EmitStrategy,
     pub sends_old: Switch,
-    pub closing: Closing<Found>,
+    pub closing: CloseProgress<WindowEntry>,
     pub output: Option<WindowOutput<K, A>>,
     pub takes: PhantomData<fn(V)>,
 }

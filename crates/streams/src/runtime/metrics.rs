@@ -7,7 +7,7 @@ use std::time::Duration;
 use klamm_http::exposition::{Kind, Page};
 
 use super::Stall;
-use super::active::Active;
+use super::active::ActiveTask;
 use super::application::Application;
 use super::lookup::Role;
 use super::thread::StreamThread;
@@ -220,7 +220,7 @@ impl StreamThread {
         }
     }
 
-    fn measure_task(&self, task: &mut Scope<'_>, active: &Active) {
+    fn measure_task(&self, task: &mut Scope<'_>, active: &ActiveTask) {
         let graph = &active.task.graph;
         task.counter(TASK, "process-total", active.processed as f64);
         task.counter(

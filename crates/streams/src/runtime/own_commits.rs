@@ -20,7 +20,7 @@ pub(super) struct OwnCommits {
 
 /// A partition whose offset at the coordinator is below the thread's own commit.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Behind {
+pub(super) struct StaleOffset {
     pub partition: TopicPartition,
     pub committed: i64,
     pub found: Option<i64>,
@@ -54,11 +54,11 @@ impl OwnCommits {
         &self,
         mut inputs: impl Iterator<Item = TopicPartition>,
         told: &BTreeMap<TopicPartition, GroupOffset>,
-    ) -> Option<Behind> {
+    ) -> Option<StaleOffset> {
         inputs.find_map(|partition| {
             let committed = *self.offsets.get(&partition)?;
             let found = told.get(&partition).map(|told| told.offset);
-            (found < Some(committed)).then_some(Behind {
+            (found < Some(committed)).then_some(StaleOffset {
                 partition,
                 committed,
                 found,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{Admin, TopicPartition, Uuid};
 
 /// The records of a partition below this offset are processed.
-pub(super) struct Processed {
+pub(super) struct ProcessedOffset {
     pub partition: TopicPartition,
     /// The topic that they were read from.
     pub topic_id: Uuid,
@@ -14,7 +14,7 @@ pub(super) struct Processed {
 
 /// Kafka deletes records by the topic's name, so this first asks whether the name still has the same topic.
 /// Failures are only logged, since the next purge covers the same records.
-pub(super) async fn purge(admin: Admin, processed: Vec<Processed>) {
+pub(super) async fn purge(admin: Admin, processed: Vec<ProcessedOffset>) {
     let names: BTreeSet<_> = processed
         .iter()
         .map(|records| &*records.partition.topic)
@@ -102,7 +102,7 @@ mod tests {
             let consumer = Consumer::new(config).unwrap();
             purge(
                 consumer.admin(),
-                vec![Processed {
+                vec![ProcessedOffset {
                     partition: partition.clone(),
                     topic_id,
                     offset: 1,

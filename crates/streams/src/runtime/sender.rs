@@ -12,7 +12,7 @@ use klamm_client::{
 };
 
 use super::StreamsError;
-use super::active::{Active, Phase};
+use super::active::{ActiveTask, Phase};
 use crate::error::TaskError;
 use crate::limits::FAREWELL_PATIENCE;
 use crate::task::state::StoreSlot;
@@ -89,7 +89,7 @@ impl Sender {
 
     /// Sends a task's outputs, and the dead letters of those that cannot be sent, unless they wait for
     /// its commit.
-    pub(super) async fn send(&mut self, active: &mut Active) -> Result<(), StreamsError> {
+    pub(super) async fn send(&mut self, active: &mut ActiveTask) -> Result<(), StreamsError> {
         if self.withholds {
             active.withhold();
             return Ok(());
@@ -97,7 +97,7 @@ impl Sender {
         self.send_now(active).await
     }
 
-    async fn send_now(&mut self, active: &mut Active) -> Result<(), StreamsError> {
+    async fn send_now(&mut self, active: &mut ActiveTask) -> Result<(), StreamsError> {
         for mut outputs in std::mem::take(&mut active.withheld) {
             active.has_sent = true;
             self.produce_all(&mut outputs, &active.task).await?;
@@ -192,7 +192,10 @@ impl Sender {
     }
 
     /// Takes in the acknowledgements that have come. A handler may leave dead letters in a task.
-    pub(super) fn settle(&mut self, tasks: &BTreeMap<TaskId, Active>) -> Result<(), StreamsError> {
+    pub(super) fn settle(
+        &mut self,
+        tasks: &BTreeMap<TaskId, ActiveTask>,
+    ) -> Result<(), StreamsError> {
         while let Some(result) = self
             .unsettled
             .front()
@@ -225,7 +228,7 @@ impl Sender {
     /// are acknowledged.
     pub(super) async fn flush(
         &mut self,
-        tasks: &mut BTreeMap<TaskId, Active>,
+        tasks: &mut BTreeMap<TaskId, ActiveTask>,
     ) -> Result<(), StreamsError> {
         loop {
             for active in tasks.values_mut() {

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use super::failure::{self, Failed};
+use super::failure::{self, FailedStep};
 use super::flow::Flow;
 use super::graph::TaskGraph;
 use super::notes::{NameHash, Unfinished};
@@ -96,7 +96,7 @@ impl<'t> Context<'t> {
 
     /// Asks the processing error handler about another record than the one in process.
     pub(crate) fn handle_error(&self, flow: Flow<'_>, error: ProcessError) -> ProcessResult {
-        failure::handle(self, Failed::Record(flow), error)
+        failure::handle(self, FailedStep::Record(flow), error)
     }
 
     /// Returns the context of another operator of this task, to forward in its place.

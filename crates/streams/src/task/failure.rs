@@ -10,7 +10,7 @@ use super::context::Context;
 use super::flow::Flow;
 use super::output::{Output, Partitioning};
 use crate::error::{
-    BoxError, OperatorError, ProcessError, ProcessResult, Raised, SerdeError, TaskError,
+    BoxError, ErrorOrigin, OperatorError, ProcessError, ProcessResult, SerdeError, TaskError,
 };
 use crate::error_handler::{DeadLetter, Decision, ErrorContext, ErrorHandler};
 use crate::serde::outage;
@@ -20,7 +20,7 @@ pub(crate) const SERIALIZATION_EXCEPTION: &str =
     "org.apache.kafka.common.errors.SerializationException";
 
 /// What the operator was doing.
-pub(crate) enum Failed<'r> {
+pub(crate) enum FailedStep<'r> {
     Record(Flow<'r>),
     Punctuation,
 }
@@ -28,12 +28,12 @@ pub(crate) enum Failed<'r> {
 /// Asks the processing error handler about an error.
 pub(crate) fn handle(
     context: &Context<'_>,
-    failed: Failed<'_>,
+    failed: FailedStep<'_>,
     error: ProcessError,
 ) -> ProcessResult {
     let (error_type, error) = match error.into_raised() {
-        Raised::Here(error_type, error) => (error_type, error),
-        Raised::Fatal(error) => return Err(ProcessError::fatal(error)),
+        ErrorOrigin::Here(error_type, error) => (error_type, error),
+        ErrorOrigin::Fatal(error) => return Err(ProcessError::fatal(error)),
     };
     if matches!(error.downcast_ref(), Some(OperatorError::Storage(_))) {
         // Skipping records because the disk fails would lose them all.
@@ -45,8 +45,8 @@ pub(crate) fn handle(
     }
 
     let (key, value) = match failed {
-        Failed::Record(flow) => (flow.key, flow.value),
-        Failed::Punctuation => (None, None),
+        FailedStep::Record(flow) => (flow.key, flow.value),
+        FailedStep::Punctuation => (None, None),
     };
     let handler = &*context.graph.config.processing_handler();
     ask(context, handler, (key, value), error_type, error)

@@ -12,7 +12,7 @@ use super::call_overlap::CallOverlap;
 use super::clock::{Clock, NO_TIME, Timing};
 use super::context::Context;
 use super::drop_warnings::DropWarnings;
-use super::failure::{self, Failed};
+use super::failure::{self, FailedStep};
 use super::flow::Flow;
 use super::join_clock::JoinClock;
 use super::key_schemas::KeySchemas;
@@ -255,7 +255,7 @@ impl TaskGraph {
         let result = slot.node.borrow_mut().process(&context, flow);
         match result {
             Err(error) if slot.handles_errors => {
-                failure::handle(&context, Failed::Record(flow), error)
+                failure::handle(&context, FailedStep::Record(flow), error)
             }
             result => result,
         }
@@ -283,7 +283,7 @@ impl TaskGraph {
             .borrow_mut()
             .punctuate(&context, id, timestamp);
         self.punctuating.set(None);
-        result.or_else(|error| failure::handle(&context, Failed::Punctuation, error))
+        result.or_else(|error| failure::handle(&context, FailedStep::Punctuation, error))
     }
 
     /// Writes all changes that stores hold back, in the order of the stores, until one pauses.

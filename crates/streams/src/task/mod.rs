@@ -42,7 +42,7 @@ pub(crate) use self::flow::Flow;
 pub(crate) use self::graph::{NodeSlot, Source, TaskGraph};
 use self::heads::Heads;
 pub(crate) use self::join_clock::JoinClock;
-pub(crate) use self::node::{Intercepted, Node, Stateless, Supplier, stateless};
+pub(crate) use self::node::{InterceptedNode, Node, Stateless, Supplier, stateless};
 pub(crate) use self::notes::{
     InputTime, Mark, NameHash, Notes, OffsetRange, RowFormat, StoreDescription, SubsetTimes,
     Unfinished, WaitingMarks,
@@ -57,7 +57,7 @@ pub use self::sink::{MulticastFn, PartitionFn, SinkTopic, TopicFn};
 pub(crate) use self::source::{EventTime, Queue, QueueTime, RawRecord, Reader, TypedReader};
 pub use self::source::{TimestampExtractor, TimestampFn};
 pub(crate) use self::watermark::{InputSummary, Lane, PipelineId, Watermark};
-use crate::error::{BoxError, ProcessError, Raised, TaskError};
+use crate::error::{BoxError, ErrorOrigin, ProcessError, TaskError};
 use crate::limits::OUTPUTS_PER_RUN;
 use crate::record::Headers;
 use crate::task::state::StoreSlot;
@@ -123,8 +123,8 @@ impl Task {
 
     fn error(&self, node: usize, error: ProcessError) -> TaskError {
         match error.into_raised() {
-            Raised::Fatal(error) => error,
-            Raised::Here(_, cause) => TaskError {
+            ErrorOrigin::Fatal(error) => error,
+            ErrorOrigin::Here(_, cause) => TaskError {
                 task: self.graph.id.to_string(),
                 node: self.graph.nodes.get(node).map(|slot| slot.name.clone()),
                 origin: self.graph.source.borrow().origin(),

@@ -75,12 +75,12 @@ where
 }
 
 /// An operator whose records pass through the application's interceptor.
-pub(crate) struct Intercepted {
+pub(crate) struct InterceptedNode {
     pub node: Box<dyn Node>,
     pub interceptor: Interceptor,
 }
 
-impl Node for Intercepted {
+impl Node for InterceptedNode {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         self.node.init(context)
     }

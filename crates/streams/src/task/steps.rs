@@ -7,7 +7,7 @@
 //! A cache pauses too while async calls are backed up. But it holds what no changelog has, so the task
 //! has to [settle](Task::settle) it before a commit.
 
-use super::failure::{self, Failed};
+use super::failure::{self, FailedStep};
 use super::graph::Source;
 use super::punctuation::PunctuationType;
 use super::{NO_NODE, NO_TIME, Task};
@@ -57,7 +57,7 @@ impl Task {
         let context = self.graph.context(node, now, Headers::NONE);
         let emitted = self.graph.nodes[node].node.borrow_mut().emit_due(&context);
         emitted
-            .or_else(|error| failure::handle(&context, Failed::Punctuation, error))
+            .or_else(|error| failure::handle(&context, FailedStep::Punctuation, error))
             .map_err(|error| self.error(node, error))
     }
 

@@ -18,7 +18,7 @@ use crate::task::{
 /// The index of the node that stands for the processor.
 const PROCESSOR: usize = 0;
 
-type Forwarded<K, V> = Rc<RefCell<Vec<(String, TestRecord<K, V>)>>>;
+type ForwardedRecords<K, V> = Rc<RefCell<Vec<(String, TestRecord<K, V>)>>>;
 
 /// Gives a processor its context in a unit test, and keeps what it forwards and schedules.
 ///
@@ -52,7 +52,7 @@ type Forwarded<K, V> = Rc<RefCell<Vec<(String, TestRecord<K, V>)>>>;
 /// ```
 pub struct MockProcessorContext<K, V> {
     graph: TaskGraph,
-    forwarded: Forwarded<K, V>,
+    forwarded: ForwardedRecords<K, V>,
 }
 
 impl<K: Clone + 'static, V: Clone + 'static> Default for MockProcessorContext<K, V> {

@@ -38,7 +38,7 @@ enum What {
 }
 
 /// A node while its place among the others is computed: nodes with more below them come first.
-struct Ranked<'t> {
+struct RankedNode<'t> {
     node: &'t TopologyNode,
     /// The node itself and all below it, once for each path.
     size: usize,
@@ -71,7 +71,7 @@ impl Topology {
             .map(|(i, name)| (*name, i))
             .collect();
 
-        let new = |name: &&str| Ranked {
+        let new = |name: &&str| RankedNode {
             node: self.node(name).expect("a member of the group"),
             size: 1,
             predecessors: ShapedSet::default(),
@@ -100,11 +100,11 @@ impl Topology {
     }
 }
 
-fn rank<'r>(ranked: &'r [Ranked<'_>], i: usize) -> (std::cmp::Reverse<usize>, &'r str) {
+fn rank<'r>(ranked: &'r [RankedNode<'_>], i: usize) -> (std::cmp::Reverse<usize>, &'r str) {
     (std::cmp::Reverse(ranked[i].size), &ranked[i].node.name)
 }
 
-fn connect(ranked: &mut [Ranked<'_>], parent: usize, child: usize) {
+fn connect(ranked: &mut [RankedNode<'_>], parent: usize, child: usize) {
     let mut predecessors = std::mem::take(&mut ranked[child].predecessors);
     predecessors.add(parent, |other| rank(ranked, parent) < rank(ranked, other));
     ranked[child].predecessors = predecessors;
@@ -116,14 +116,14 @@ fn connect(ranked: &mut [Ranked<'_>], parent: usize, child: usize) {
 }
 
 /// Adds to the size of a node and of all nodes above it.
-fn grow(ranked: &mut [Ranked<'_>], i: usize, by: usize) {
+fn grow(ranked: &mut [RankedNode<'_>], i: usize, by: usize) {
     ranked[i].size += by;
     for parent in ranked[i].predecessors.items() {
         grow(ranked, parent, by);
     }
 }
 
-fn described(ranked: &[Ranked<'_>], i: usize) -> DescribedNode {
+fn described(ranked: &[RankedNode<'_>], i: usize) -> DescribedNode {
     let names = |set: &ShapedSet| {
         set.items()
             .into_iter()

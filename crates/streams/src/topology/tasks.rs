@@ -11,7 +11,7 @@ use crate::config::StreamsConfig;
 use crate::error::TaskError;
 use crate::task::state::StoreSlot;
 use crate::task::{
-    Clock, ClockSpec, Context, Flow, Intercepted, Lane, Node, NodeSlot, Reader, SourceTopics,
+    Clock, ClockSpec, Context, Flow, InterceptedNode, Lane, Node, NodeSlot, Reader, SourceTopics,
     Stateless, Task, TaskGraph,
 };
 
@@ -128,7 +128,7 @@ impl Topology {
                 NodeKind::Sink { supplier, .. } => (supplier(), Vec::new(), false),
             };
             let made = match config.interceptor.clone() {
-                Some(interceptor) if handles_errors => Box::new(Intercepted {
+                Some(interceptor) if handles_errors => Box::new(InterceptedNode {
                     node: made,
                     interceptor,
                 }),

@@ -27,8 +27,8 @@ pub(crate) fn process<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call) -> 
     let own = name
         .strip_prefix("ownCount:")
         .map(|store_name| store(store_name, "keyvalue", "string", "long"));
-    let new = move || Scripted::new(&name);
-    Rc::new(stream.process::<Scripted>(with_stores(new, own, &connected(call))))
+    let new = move || ScriptedProcessor::new(&name);
+    Rc::new(stream.process::<ScriptedProcessor>(with_stores(new, own, &connected(call))))
 }
 
 pub(crate) fn process_values<K: Cell, V: Cell>(
@@ -39,18 +39,18 @@ where
     KStream<K, Datum>: Object,
 {
     let name = call.argument(0).to_owned();
-    let new = move || Fixed(name.clone());
-    Rc::new(stream.process_values::<Fixed>(with_stores(new, [], &connected(call))))
+    let new = move || KeyKeepingProcessor(name.clone());
+    Rc::new(stream.process_values::<KeyKeepingProcessor>(with_stores(new, [], &connected(call))))
 }
 
 /// A processor: its name, its arguments, and what punctuations need.
-pub(crate) struct Scripted {
+pub(crate) struct ScriptedProcessor {
     name: String,
     arguments: Vec<String>,
     calls_left: Option<u32>,
 }
 
-impl Scripted {
+impl ScriptedProcessor {
     pub(crate) fn new(text: &str) -> Self {
         let mut parts = text.split(':').map(str::to_owned);
         let name = parts.next().unwrap_or_default();
@@ -90,7 +90,7 @@ fn of(text: String) -> Option<Datum> {
     Some(Datum::Text(text))
 }
 
-impl<K: Cell, V: Cell> Processor<K, V> for Scripted {
+impl<K: Cell, V: Cell> Processor<K, V> for ScriptedProcessor {
     type Key = Datum;
     type Value = Datum;
 
@@ -356,9 +356,9 @@ fn drain(context: &Context<'_>, name: &str, now: i64) -> ProcessResult {
 }
 
 /// A processor that keeps keys.
-pub(crate) struct Fixed(String);
+pub(crate) struct KeyKeepingProcessor(String);
 
-impl<K: Cell, V: Cell> FixedKeyProcessor<K, V> for Fixed {
+impl<K: Cell, V: Cell> FixedKeyProcessor<K, V> for KeyKeepingProcessor {
     type Value = Datum;
 
     fn process(

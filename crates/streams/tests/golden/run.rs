@@ -14,7 +14,7 @@ use klamm_streams::{
 use crate::golden::case::{Case, hex};
 use crate::golden::datum::Datum;
 use crate::golden::functions::Thrown;
-use crate::golden::processors::Scripted;
+use crate::golden::processors::ScriptedProcessor;
 use crate::golden::script::{Call, Scope};
 use crate::golden::stores;
 use crate::golden::streams::{consumed, produced, sink_topic, topics};
@@ -137,7 +137,7 @@ fn on_builder(call: &Call, scope: &Scope) -> Option<Rc<dyn crate::golden::script
             let name = call.option("store").expect("a store");
             let store = stores::store(name, kind, call.argument(1), call.argument(2));
             let processor = call.argument(3).to_owned();
-            let new = move || Scripted::new(&processor);
+            let new = move || ScriptedProcessor::new(&processor);
             builder.add_global_store(store, call.argument(0), consumed(call, 1), new);
             return None;
         }
@@ -160,7 +160,7 @@ fn add_to_topology(topology: &mut Topology, call: &Call) -> Result<(), TopologyE
             let processor = call.argument(1).to_owned();
             topology.add_processor::<Datum, Datum, _>(
                 name,
-                move || Scripted::new(&processor),
+                move || ScriptedProcessor::new(&processor),
                 &rest(2),
             )
         }
@@ -190,7 +190,7 @@ fn add_to_topology(topology: &mut Topology, call: &Call) -> Result<(), TopologyE
                 store,
                 (name, call.argument(1)),
                 call.argument(4),
-                move || Scripted::new(&processor),
+                move || ScriptedProcessor::new(&processor),
                 consumed(call, 2),
             )
         }

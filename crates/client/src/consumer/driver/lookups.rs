@@ -13,7 +13,7 @@ use crate::admin::{ListedOffset, Outcomes};
 use crate::consumer::fetch::{FetchFailure, fetch_failure};
 use crate::consumer::positions::{CommittedLookup, EndCheck, Lookup};
 use crate::consumer::{ConsumeError, commit, ends};
-use crate::group::offsets::{Fetched, OffsetsError};
+use crate::group::offsets::{FetchedOffsets, OffsetsError};
 use crate::{Admin, AdminError, RequestError, TopicPartition};
 
 impl Driver {
@@ -41,7 +41,7 @@ impl Driver {
     pub(super) fn committed(
         &mut self,
         asked: &[CommittedLookup],
-        result: Result<Fetched, OffsetsError>,
+        result: Result<FetchedOffsets, OffsetsError>,
         now: i64,
     ) {
         // Every failure is retried below. The application also hears of those that a retry will not fix, such as a
@@ -65,7 +65,7 @@ impl Driver {
         let mut state = self.shared.state.lock();
         // A partition is stuck if it has no committed offset and `auto.offset.reset` is `none`.
         let stuck = match result {
-            Ok(Fetched { offsets, topic_ids }) => {
+            Ok(FetchedOffsets { offsets, topic_ids }) => {
                 // The ids show later whether a topic was deleted and created again since.
                 state.positions.note_committed_in(asked, &topic_ids);
                 state.positions.committed(asked, &offsets, now)

@@ -85,7 +85,7 @@ pub(crate) struct Sync {
 
 /// The answer to a JoinGroup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Joined {
+pub(crate) struct JoinResult {
     pub(crate) code: ErrorCode,
     pub(crate) generation: i32,
     pub(crate) protocol: String,
@@ -431,7 +431,7 @@ impl Membership {
     }
 
     /// JoinGroup was answered.
-    pub(crate) fn joined(&mut self, answer: Joined, now_ms: i64) {
+    pub(crate) fn joined(&mut self, answer: JoinResult, now_ms: i64) {
         self.is_request_sent = false;
         if self.phase != Phase::Joining {
             return self.joined_too_late(answer);
@@ -482,7 +482,7 @@ impl Membership {
 
     /// Handles the answer to a join whose subscription has changed since. Only its member id is
     /// still of use.
-    fn joined_too_late(&mut self, answer: Joined) {
+    fn joined_too_late(&mut self, answer: JoinResult) {
         let is_named = !answer.code.is_error() || answer.code == ErrorCode::MEMBER_ID_REQUIRED;
         match self.phase {
             Phase::Unjoined if is_named => self.identity.member_id = answer.member_id,

@@ -49,13 +49,13 @@ impl Member {
         self.act();
         self.handle(GroupEvent::CoordinatorFound(Ok(1)));
         self.act();
-        let joined = Joined {
+        let joined = JoinResult {
             generation: 1,
             protocol: "range".into(),
             leader: "other".into(),
-            ..Joined::default()
+            ..JoinResult::default()
         };
-        self.handle(GroupEvent::Joined(Ok(Joined {
+        self.handle(GroupEvent::Joined(Ok(JoinResult {
             member_id: "me".into(),
             ..joined
         })));

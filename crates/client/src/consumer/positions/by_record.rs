@@ -3,8 +3,8 @@
 //! The rest of a batch goes back to the front of the buffer, so commits, seeks, pauses and rebalances treat
 //! it like any other prefetched records.
 
-use super::{Content, Delivery, Fetched, Positions};
-use crate::consumer::records::Unread;
+use super::{BufferEntry, Content, Delivery, Positions};
+use crate::consumer::records::UnreadRecords;
 use crate::{ConsumerRecord, TopicPartition};
 
 impl Delivery {
@@ -19,11 +19,11 @@ impl Delivery {
 
 impl Positions {
     /// Takes back the unread records of the batch that `next` has just delivered.
-    pub(crate) fn put_back(&mut self, unread: Unread) {
+    pub(crate) fn put_back(&mut self, unread: UnreadRecords) {
         let partition = unread.batch().partition().clone();
         if let (Some(state), Some(offset)) = (self.states.get_mut(&partition), unread.offset()) {
             state.position = offset;
-            self.buffer.push_front(Fetched {
+            self.buffer.push_front(BufferEntry {
                 partition,
                 version: state.version,
                 content: Content::Rest(unread),
@@ -35,7 +35,7 @@ impl Positions {
     /// [`Positions::next_record`] then does all that [`Positions::note_processed`] would do, if it
     /// returns a record.
     pub(crate) fn continues_batch(&self) -> bool {
-        let Some(Fetched {
+        let Some(BufferEntry {
             partition,
             content: Content::Rest(_),
             ..
@@ -49,7 +49,7 @@ impl Positions {
     /// Takes a record of the batch that was put back; `None` if it is used up or paused. Earlier records of its
     /// partition then count as processed.
     pub(crate) fn next_record(&mut self) -> Option<ConsumerRecord> {
-        let Fetched {
+        let BufferEntry {
             partition,
             content: Content::Rest(unread),
             ..

@@ -4,7 +4,7 @@
 //! and only ListOffsets refuses to name such an end (KIP-207). So each leader has to confirm its end once,
 //! unless it has already handed out a record of its own epoch.
 
-use super::{Content, Fetched, Positions, UNKNOWN};
+use super::{BufferEntry, Content, Positions, UNKNOWN};
 use crate::TopicPartition;
 
 /// The end of a partition, as far as its leader has named it.
@@ -100,7 +100,7 @@ impl Positions {
             end.told = Some(offset);
             let partition = partition.clone();
             let content = Content::End { offset };
-            self.buffer.push_back(Fetched {
+            self.buffer.push_back(BufferEntry {
                 partition,
                 version: state.version,
                 content,

@@ -141,7 +141,7 @@ impl ConsumerRecord {
 
 /// Returns the records of a batch as single ones, which share its memory.
 pub fn split_batch(batch: Records) -> Result<Vec<ConsumerRecord>, RecordError> {
-    let mut unread = Unread::new(batch)?;
+    let mut unread = UnreadRecords::new(batch)?;
     Ok(std::iter::from_fn(|| unread.take(/* version */ 0)).collect())
 }
 
@@ -158,7 +158,7 @@ impl fmt::Debug for ConsumerRecord {
 
 /// The records of a batch that the application has not taken yet.
 #[derive(Debug, Clone)]
-pub(crate) struct Unread {
+pub(crate) struct UnreadRecords {
     batch: Arc<Records>,
     spans: std::vec::IntoIter<Span>,
     /// The number of spans before any was taken.
@@ -167,12 +167,12 @@ pub(crate) struct Unread {
 
 /// The first records of a batch, in bytes of their own.
 pub(crate) struct CopiedRecords {
-    pub(crate) records: Option<Unread>,
+    pub(crate) records: Option<UnreadRecords>,
     /// The offset of the first record that had no room.
     pub(crate) left_from: Option<i64>,
 }
 
-impl Unread {
+impl UnreadRecords {
     /// Checks all records of a batch, and keeps the places of those from its `from_offset` on. A fetch returns whole
     /// batches, so earlier records may come along.
     pub(crate) fn new(batch: Records) -> Result<Self, RecordError> {

@@ -59,7 +59,7 @@ impl Membership {
             changed: Notify::new(),
             task: Mutex::new(None),
         });
-        let task = tokio::spawn(run(Ending(Arc::clone(&membership))));
+        let task = tokio::spawn(run(ExitGuard(Arc::clone(&membership))));
         *membership.task.lock() = Some(task.abort_handle());
         membership
     }
@@ -225,9 +225,9 @@ pub(super) fn random_member_id() -> Uuid {
 }
 
 /// Tells the reader when the task ends in any way, also with its runtime.
-struct Ending(Arc<Membership>);
+struct ExitGuard(Arc<Membership>);
 
-impl Drop for Ending {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.state.lock().has_ended = true;
         self.0.changed.notify_waiters();
@@ -235,7 +235,7 @@ impl Drop for Ending {
 }
 
 /// Heartbeats until it is aborted.
-async fn run(ending: Ending) {
+async fn run(ending: ExitGuard) {
     let membership = &ending.0;
     // A new group gets its partitions shortly after the first heartbeat, so the next ones come early.
     let mut pause_max = FIRST_PAUSE;

@@ -61,7 +61,7 @@ impl Acknowledgement {
 }
 
 /// The records that the application got last and has not finished.
-struct Delivered {
+struct DeliveredRecords {
     node: i32,
     partition_id: TopicIdPartition,
     records: ShareRecords,
@@ -87,7 +87,7 @@ pub struct ShareConsumer {
     sessions: BTreeMap<i32, Session>,
     answers: JoinSet<(i32, Answer)>,
     buffered: VecDeque<(i32, TopicIdPartition, ShareRecords)>,
-    delivered: Option<Delivered>,
+    delivered: Option<DeliveredRecords>,
     errors: VecDeque<ConsumeError>,
     wants_refresh: bool,
     retry_at: Instant,
@@ -170,7 +170,7 @@ impl ShareConsumer {
             }
             if let Some((node, partition_id, records)) = self.buffered.pop_front() {
                 let acknowledgements = BTreeMap::new();
-                self.delivered = Some(Delivered {
+                self.delivered = Some(DeliveredRecords {
                     node,
                     partition_id,
                     records: records.clone(),
@@ -200,7 +200,7 @@ impl ShareConsumer {
     /// # Errors
     /// If their locks have expired, or the group does not allow it. They may be another member's then.
     pub async fn renew(&mut self) -> Result<(), ConsumeError> {
-        let Some(Delivered {
+        let Some(DeliveredRecords {
             node,
             partition_id,
             records,
@@ -339,7 +339,7 @@ impl ShareConsumer {
     }
 
     fn finish_delivered(&mut self) {
-        let Some(Delivered {
+        let Some(DeliveredRecords {
             node,
             partition_id,
             records,

@@ -34,7 +34,7 @@ fn push_from(window: &mut Window, log: &Log, from_offset: i64) {
         }
         let frame = Arc::new(builder.build());
         let records = Records::read(TopicPartition::new("t", 0), &frame, 0..frame.len(), 0, None);
-        window.push(Unread::new(records.unwrap()).unwrap());
+        window.push(UnreadRecords::new(records.unwrap()).unwrap());
     }
 }
 
@@ -66,7 +66,7 @@ fn owners_that_stop_at_any_moment_do_each_record_once_in_its_order_and_within_th
         let mut metadata = String::new();
         while !undone.is_empty() {
             let mut window = Window::new(order, bounds);
-            let inherited = Acknowledged::decode(&metadata, TOPIC, base_offset);
+            let inherited = AcknowledgedOffsets::decode(&metadata, TOPIC, base_offset);
             window.start(inherited.map_or(Gaps::at(base_offset), |done| Gaps::inherited(&done)));
             push_from(&mut window, &log, base_offset);
 

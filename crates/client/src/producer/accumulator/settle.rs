@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use klamm_protocol::ErrorCode;
 
-use super::{Accumulator, Answer, Settled};
+use super::{Accumulator, Answer, SettleOutcome};
 use crate::producer::batch::Batch;
 use crate::producer::delivery::{BatchAck, DeliveryError};
 
@@ -14,7 +14,7 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 20;
 
 impl Accumulator {
     /// Takes back a batch that `drain` handed out.
-    pub(crate) fn settle(&mut self, batch: Batch, answer: Answer, now_ms: i64) -> Settled {
+    pub(crate) fn settle(&mut self, batch: Batch, answer: Answer, now_ms: i64) -> SettleOutcome {
         self.queues[batch.queue].in_flight -= 1;
         match answer {
             Answer::Acknowledged(ack) => self.acknowledge(&batch, ack, now_ms),
@@ -37,7 +37,7 @@ impl Accumulator {
         }
     }
 
-    fn acknowledge(&mut self, batch: &Batch, ack: BatchAck, now_ms: i64) -> Settled {
+    fn acknowledge(&mut self, batch: &Batch, ack: BatchAck, now_ms: i64) -> SettleOutcome {
         self.counts.delivered_records += batch.count as u64;
         self.counts.delivered_batches += 1;
         self.counts.batch_latency_total +=
@@ -51,7 +51,7 @@ impl Accumulator {
 
         self.release(batch);
         batch.acknowledge(ack);
-        Settled::Acknowledged
+        SettleOutcome::Acknowledged
     }
 
     /// Retries, splits or gives up a batch that the broker has answered with an error.
@@ -61,7 +61,7 @@ impl Accumulator {
         code: ErrorCode,
         message: Option<String>,
         now_ms: i64,
-    ) -> Settled {
+    ) -> SettleOutcome {
         if let Some(sequence) = batch.sequence
             && self.is_not_in_log(&batch, code)
         {
@@ -80,7 +80,7 @@ impl Accumulator {
             && let Some(parts) = batch.split()
         {
             self.take_parts(&batch, parts);
-            return Settled::Retried;
+            return SettleOutcome::Retried;
         }
 
         let topic = Arc::clone(&batch.topic);
@@ -94,7 +94,7 @@ impl Accumulator {
                 message,
             },
         );
-        Settled::GivenUp
+        SettleOutcome::GivenUp
     }
 
     /// Returns whether the broker's answer proves that it never appended this numbered batch. The
@@ -163,18 +163,23 @@ impl Accumulator {
         }
     }
 
-    fn retry_or_time_out(&mut self, mut batch: Batch, reason: String, now_ms: i64) -> Settled {
+    fn retry_or_time_out(
+        &mut self,
+        mut batch: Batch,
+        reason: String,
+        now_ms: i64,
+    ) -> SettleOutcome {
         batch.last_failure = reason;
         let overdue = batch.created_ms + self.limits.delivery_timeout_ms <= now_ms;
         if overdue || batch.attempts > self.limits.retries {
             self.give_up_timed_out(&batch, now_ms);
-            return Settled::GivenUp;
+            return SettleOutcome::GivenUp;
         }
 
         self.counts.retried_batches += 1;
         batch.retry_at_ms = now_ms + self.backoff_ms(batch.attempts);
         self.put_back(batch);
-        Settled::Retried
+        SettleOutcome::Retried
     }
 
     fn backoff_ms(&self, attempts: u32) -> i64 {

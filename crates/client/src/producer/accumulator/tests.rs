@@ -62,7 +62,12 @@ fn drain(accumulator: &mut Accumulator, now_ms: i64) -> Vec<Batch> {
     drained.by_node.remove(&1).unwrap_or_default()
 }
 
-fn settle(accumulator: &mut Accumulator, batch: Batch, answer: Answer, now_ms: i64) -> Settled {
+fn settle(
+    accumulator: &mut Accumulator,
+    batch: Batch,
+    answer: Answer,
+    now_ms: i64,
+) -> SettleOutcome {
     let settled = accumulator.settle(batch, answer, now_ms);
     accumulator.check_invariants();
     settled
@@ -204,7 +209,7 @@ fn the_future_knows_offset_and_time() {
     };
     assert_eq!(
         settle(&mut accumulator, batch, Answer::Acknowledged(ack), 10),
-        Settled::Acknowledged
+        SettleOutcome::Acknowledged
     );
     let offsets: Vec<_> = [first, second]
         .map(|d| d.try_get().and_then(Result::ok))
@@ -260,7 +265,7 @@ fn retries_keep_numbers_and_order() {
             refused(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             20
         ),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     assert!(
         drain(&mut accumulator, 200).is_empty(),
@@ -269,11 +274,11 @@ fn retries_keep_numbers_and_order() {
     let out_of_order = || refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(
         settle(&mut accumulator, third, out_of_order(), 20),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     assert_eq!(
         settle(&mut accumulator, second, out_of_order(), 20),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     for expected in [0, 1, 2] {
         let mut batches = drain(&mut accumulator, 500);
@@ -287,7 +292,7 @@ fn retries_keep_numbers_and_order() {
         );
         assert_eq!(
             settle(&mut accumulator, batches.remove(0), ACK, 500),
-            Settled::Acknowledged
+            SettleOutcome::Acknowledged
         );
     }
     assert!(accumulator.is_flushed(u64::MAX));
@@ -324,7 +329,7 @@ fn a_duplicate_is_a_success_without_an_offset() {
     let answer = refused(ErrorCode::DUPLICATE_SEQUENCE_NUMBER);
     assert_eq!(
         settle(&mut accumulator, batch, answer, 120),
-        Settled::Acknowledged
+        SettleOutcome::Acknowledged
     );
     assert_eq!(
         delivery.try_get().and_then(Result::ok).map(|d| d.offset),
@@ -342,16 +347,16 @@ fn a_hole_in_the_numbers_starts_a_new_epoch() {
     let answer = refused(ErrorCode::MESSAGE_TOO_LARGE);
     assert_eq!(
         settle(&mut accumulator, first, answer, 20),
-        Settled::GivenUp
+        SettleOutcome::GivenUp
     );
     let out_of_order = || refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(
         settle(&mut accumulator, second, out_of_order(), 20),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     assert_eq!(
         settle(&mut accumulator, third, out_of_order(), 20),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     let mut again = drain(&mut accumulator, 500);
     assert_eq!(again.iter().map(sequence).collect::<Vec<_>>(), [(1, 0)]);
@@ -379,12 +384,12 @@ fn a_batch_too_large_for_the_topic_goes_on_in_halves_with_the_same_numbers() {
     let too_large = || refused(ErrorCode::MESSAGE_TOO_LARGE);
     assert_eq!(
         settle(&mut accumulator, whole, too_large(), 20),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     let out_of_order = refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(
         settle(&mut accumulator, next, out_of_order, 20),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     let mut offset = 40;
     for (expected, fits) in [
@@ -417,7 +422,7 @@ fn a_batch_too_large_for_the_topic_goes_on_in_halves_with_the_same_numbers() {
     assert_eq!(last.iter().map(sequence).collect::<Vec<_>>(), [(0, 5)]);
     assert_eq!(
         settle(&mut accumulator, last.remove(0), too_large(), 500),
-        Settled::GivenUp
+        SettleOutcome::GivenUp
     );
     assert!(
         behind.try_get().is_some_and(|result| result.is_err()),
@@ -449,7 +454,7 @@ fn what_may_be_in_the_log_keeps_its_number_behind_a_hole() {
         assert!(drain(&mut accumulator, 1_050).is_empty(), "one by one");
         assert_eq!(
             settle(&mut accumulator, batches.remove(0), ACK, 1_050),
-            Settled::Acknowledged
+            SettleOutcome::Acknowledged
         );
     }
 }
@@ -462,7 +467,7 @@ fn what_is_not_in_the_log_starts_over_behind_a_hole() {
     let out_of_order = refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(
         settle(&mut accumulator, batch, out_of_order, 1_050),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     let again = drain(&mut accumulator, 1_300).remove(0);
     assert_eq!(sequence(&again), (1, 0));
@@ -476,7 +481,7 @@ fn an_error_about_the_first_batch_is_final() {
     let answer = refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(
         settle(&mut accumulator, batch, answer, 10),
-        Settled::GivenUp
+        SettleOutcome::GivenUp
     );
     let error = delivery
         .try_get()
@@ -496,7 +501,7 @@ fn a_forgotten_producer_starts_over_with_the_same_batch() {
     let answer = refused(ErrorCode::UNKNOWN_PRODUCER_ID);
     assert_eq!(
         settle(&mut accumulator, batch, answer, 10),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     assert_eq!(
         drain(&mut accumulator, 200)
@@ -514,7 +519,7 @@ fn what_takes_too_long_is_given_up() {
     let batch = drain(&mut accumulator, 10).remove(0);
     assert_eq!(
         settle(&mut accumulator, batch, lost(), 10),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     let drained = accumulator.drain(999, |_, _| None, |_| true);
     assert_eq!(drained.next_ms, Some(1000));
@@ -535,7 +540,7 @@ fn what_takes_too_long_is_given_up() {
     });
     drop(send(&mut once, 0, 1, 0));
     let batch = drain(&mut once, 10).remove(0);
-    assert_eq!(settle(&mut once, batch, lost(), 10), Settled::GivenUp);
+    assert_eq!(settle(&mut once, batch, lost(), 10), SettleOutcome::GivenUp);
 }
 
 #[test]
@@ -632,7 +637,7 @@ fn a_transactional_producer_never_raises_its_own_epoch() {
     let first = drain(&mut accumulator, 10).remove(0);
     assert_eq!(
         settle(&mut accumulator, first, lost(), 20),
-        Settled::Retried
+        SettleOutcome::Retried
     );
     drop(send(&mut accumulator, 0, 10, 900));
     assert!(

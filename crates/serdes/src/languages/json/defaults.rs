@@ -28,7 +28,7 @@ impl JsonSchema {
             let is_json = Raw::whole(text.as_bytes()).is_ok();
             return if is_json { Err(TooLarge) } else { Ok(None) };
         };
-        let mut filling = Filling {
+        let mut filling = DefaultFiller {
             reader,
             writer: written,
             budget: Budget::default(),
@@ -48,14 +48,14 @@ impl JsonSchema {
 #[error("it is too large or nested too deeply to be given the reader's defaults")]
 pub(crate) struct TooLarge;
 
-struct Filling<'g> {
+struct DefaultFiller<'g> {
     reader: &'g Graph,
     writer: &'g Graph,
     budget: Budget,
     has_filled: bool,
 }
 
-impl<'g> Filling<'g> {
+impl<'g> DefaultFiller<'g> {
     /// `read` and `written` are the schemas of each side for this place.
     fn fill(&mut self, value: &mut Json<'g>, read: &[Id], written: &[Id]) {
         if read.is_empty() || !matches!(value, Json::Object(_) | Json::List(_)) {

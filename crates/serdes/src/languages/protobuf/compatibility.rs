@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::names::{Declared, Names};
+use super::names::{DeclaredType, Names};
 use super::{Block, Field, Protobuf, scalar_group};
 use crate::java::hash_order;
 use crate::languages::Check;
@@ -67,7 +67,7 @@ enum Kind<'a> {
     Scalar(usize),
     Map(&'a str, &'a str),
     /// The full name and the declaration, or the name as written if it is unknown.
-    Message(&'a str, Option<&'a Declared<'a>>),
+    Message(&'a str, Option<&'a DeclaredType<'a>>),
 }
 
 impl<'a> Comparison<'a> {
@@ -240,8 +240,8 @@ impl<'a> Comparison<'a> {
     fn is_same_message(
         &mut self,
         names: [&'a str; 2],
-        reader: &Declared<'a>,
-        writer: &Declared<'a>,
+        reader: &DeclaredType<'a>,
+        writer: &DeclaredType<'a>,
         location: &Location,
     ) -> bool {
         if reader.local_name != writer.local_name {

@@ -7,12 +7,12 @@ use super::{Block, Field, File, Protobuf};
 
 #[derive(Default)]
 pub(super) struct Names<'a> {
-    types: HashMap<String, Declared<'a>>,
+    types: HashMap<String, DeclaredType<'a>>,
     extensions: HashMap<String, &'a Field>,
 }
 
 /// A message or an enum.
-pub(super) struct Declared<'a> {
+pub(super) struct DeclaredType<'a> {
     pub(super) block: &'a Block,
     /// The full name without the package.
     pub(super) local_name: String,
@@ -48,7 +48,7 @@ impl<'a> Names<'a> {
             self.add(block, package, &local_name, is_imported);
             self.types.insert(
                 format!("{package}{local_name}"),
-                Declared {
+                DeclaredType {
                     block,
                     local_name,
                     is_enum,
@@ -59,7 +59,7 @@ impl<'a> Names<'a> {
     }
 
     /// Returns a type with its full name.
-    pub(super) fn find(&self, scope: &str, name: &str) -> Option<(&String, &Declared<'a>)> {
+    pub(super) fn find(&self, scope: &str, name: &str) -> Option<(&String, &DeclaredType<'a>)> {
         resolve(&self.types, scope, name)
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use klamm_client::{Consumer, GroupOffset, TopicPartition};
 use tokio::time::Instant;
 
-use super::{Active, Wait};
+use super::{ActiveTask, Wait};
 use crate::limits::{
     CALL_ROUNDS_PER_STEP, HOUSEKEEPING_INTERVAL, NOTES_INTERVAL, WATERMARK_COMMIT_INTERVAL,
 };
@@ -89,7 +89,7 @@ impl Steps {
     }
 }
 
-impl Active {
+impl ActiveTask {
     /// Returns whether the task needs a commit before the thread's next one is due.
     pub(in crate::runtime) fn needs_commit(&self) -> bool {
         if self.phase != Phase::Working {

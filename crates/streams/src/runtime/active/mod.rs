@@ -28,7 +28,7 @@ use crate::limits::{
 };
 use crate::task::{NameHash, Outputs, PipelineId, Task};
 
-pub(super) struct Active {
+pub(super) struct ActiveTask {
     pub task: Task,
     pub stores: TaskStores,
     pub inputs: Vec<Input>,
@@ -71,7 +71,7 @@ struct Limit {
     time: i64,
 }
 
-impl Active {
+impl ActiveTask {
     pub(super) fn new(task: Task, stores: TaskStores, inputs: Vec<Input>, part: &Part) -> Self {
         // A restore keeps all windows that are not sent. From here on their operators see to that.
         for store in &stores.slots {

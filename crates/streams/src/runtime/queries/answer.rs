@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use klamm_client::TopicPartition;
 
-use crate::error::{BoxError, ProcessResult, Raised};
+use crate::error::{BoxError, ErrorOrigin, ProcessResult};
 use crate::processor::ProcessorContext;
 use crate::record::Headers;
 use crate::runtime::lookup::Role;
@@ -165,8 +165,8 @@ impl StreamThread {
         );
         let reader = ProcessorContext::new(graph.context(Context::READER, now_ms, Headers::NONE));
         read(&reader).map_err(|error| match error.into_raised() {
-            Raised::Here(_, error) => QueryError::Store(error),
-            Raised::Fatal(error) => QueryError::Store(error.into()),
+            ErrorOrigin::Here(_, error) => QueryError::Store(error),
+            ErrorOrigin::Fatal(error) => QueryError::Store(error.into()),
         })
     }
 }

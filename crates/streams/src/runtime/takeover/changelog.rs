@@ -10,7 +10,7 @@ use klamm_client::{
 };
 use tokio::time::timeout;
 
-use super::Earlier;
+use super::EarlierState;
 use crate::limits::{SAMPLE_OFFSETS, SAMPLE_PATIENCE};
 use crate::runtime::StreamsError;
 use crate::runtime::application::Application;
@@ -42,7 +42,7 @@ impl Changelog {
     pub(super) async fn open(
         application: &Application,
         admin: &Admin,
-        earlier: &Earlier,
+        earlier: &EarlierState,
         store: &StoreEntry,
     ) -> Result<Option<Self>, StreamsError> {
         let config = &application.config;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use klamm_client::Admin;
 
 use super::changelog::Changelog;
-use super::{Earlier, refuse};
+use super::{EarlierState, refuse};
 use crate::error::SerdeError;
 use crate::runtime::StreamsError;
 use crate::runtime::application::Application;
@@ -17,7 +17,7 @@ use crate::task::state::{StoreKind, ValueFormat};
 use crate::topology::StoreEntry;
 
 /// A store whose keys have a schema.
-struct Keyed<'t> {
+struct KeyedStore<'t> {
     store: &'t StoreEntry,
     /// One of its stored keys, or their prefix; `None` if it has none.
     earlier: Option<Vec<u8>>,
@@ -30,7 +30,7 @@ struct Keyed<'t> {
 pub(super) async fn keep_schemas<'t>(
     application: &'t Application,
     admin: &Admin,
-    earlier: &Earlier,
+    earlier: &EarlierState,
 ) -> Result<BTreeMap<&'t str, Vec<u8>>, StreamsError> {
     let topology = &application.topology;
     // Stores whose keys have one schema now must keep one id, so they are grouped by their present prefix.
@@ -52,13 +52,13 @@ pub(super) async fn keep_schemas<'t>(
         by_schema
             .entry(prefix)
             .or_default()
-            .push(Keyed { store, earlier });
+            .push(KeyedStore { store, earlier });
     }
 
     let mut prefixes = BTreeMap::new();
     for (own, stores) in by_schema {
         keep_one(application, &own, &stores)?;
-        for Keyed { store, .. } in stores {
+        for KeyedStore { store, .. } in stores {
             // `keep_one` may have switched the serde to the earlier id, so it is asked again.
             let kept = prefix(application, store)?;
             prefixes.extend(kept.map(|kept| (store.spec.name(), kept)));
@@ -71,7 +71,7 @@ pub(super) async fn keep_schemas<'t>(
 fn keep_one(
     application: &Application,
     own: &[u8],
-    stores: &[Keyed<'_>],
+    stores: &[KeyedStore<'_>],
 ) -> Result<(), StreamsError> {
     // A release without descriptions may have changed the schema already. The newer keys count then.
     let earlier = || stores.iter().filter_map(|keyed| keyed.earlier.as_deref());
@@ -80,7 +80,7 @@ fn keep_one(
         .or(earlier().next())
         .unwrap_or(own);
 
-    for Keyed { store, .. } in stores {
+    for KeyedStore { store, .. } in stores {
         let schema = &store.spec.key_schema;
         if let Err(error) = application.call_out(|| schema.keep(kept)) {
             check_outage(store)?;
@@ -114,7 +114,7 @@ fn unusable(store: &StoreEntry, error: SerdeError) -> StreamsError {
 async fn last_key(
     application: &Application,
     admin: &Admin,
-    earlier: &Earlier,
+    earlier: &EarlierState,
     store: &StoreEntry,
 ) -> Result<Option<Vec<u8>>, StreamsError> {
     // The keys of a join's waiting records begin with their time.

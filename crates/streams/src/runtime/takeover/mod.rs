@@ -36,7 +36,7 @@ use crate::topology::{RecordFlow, StoreEntry, Topology};
 pub(super) type Descriptions = BTreeMap<NameHash, StoreDescription>;
 
 /// The topics, offsets and descriptions that earlier versions have left.
-struct Earlier {
+struct EarlierState {
     /// The partition count of each topic of the cluster.
     topics: BTreeMap<String, i32>,
     /// The topics of which some records are processed.
@@ -56,7 +56,7 @@ pub(super) async fn take_over(
     let Application {
         topology, config, ..
     } = application;
-    let earlier = Earlier::read(admin, &config.application_id).await?;
+    let earlier = EarlierState::read(admin, &config.application_id).await?;
     // An added operator shifts the numbers in generated names. Stores and topics keep their former names,
     // and all checks below look them up by those.
     topology
@@ -135,7 +135,7 @@ pub(super) fn start_verifying_keys(stores: &TaskStores, inputs: &[Input], config
 async fn sample_rows(
     application: &Application,
     admin: &Admin,
-    earlier: &Earlier,
+    earlier: &EarlierState,
     store: &StoreEntry,
 ) -> Result<Option<String>, StreamsError> {
     if !store.has_changelog() {
@@ -191,7 +191,7 @@ fn with_remedies(config: &StreamsConfig, store: &str, conflict: &str) -> String 
     )
 }
 
-impl Earlier {
+impl EarlierState {
     async fn read(admin: &Admin, group: &str) -> Result<Self, StreamsError> {
         let mut earlier = Self {
             topics: partition_counts(admin).await?,

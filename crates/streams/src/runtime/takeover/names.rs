@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::Subtopology;
 
-use super::{Earlier, describe};
+use super::{EarlierState, describe};
 use crate::config::StreamsConfig;
 use crate::task::{NameHash, StoreDescription};
 use crate::topology::{RecordFlow, StoreEntry, Topology};
@@ -25,7 +25,7 @@ pub(super) fn former(
     topology: &Topology,
     config: &StreamsConfig,
     known: &[Subtopology],
-    earlier: &Earlier,
+    earlier: &EarlierState,
 ) -> BTreeMap<String, String> {
     let changelogs = topology.logged_stores();
     let changelogs = changelogs.map(|store| format!("{}{CHANGELOG}", store.spec.name()));
@@ -111,7 +111,7 @@ pub(super) fn swap(
     topology: &Topology,
     store: &StoreEntry,
     now: &StoreDescription,
-    earlier: &Earlier,
+    earlier: &EarlierState,
 ) -> Option<String> {
     let own = earlier.description(topology, store)?;
     if is_alike(own, now) {

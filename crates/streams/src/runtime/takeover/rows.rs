@@ -13,7 +13,7 @@ use super::{is_change_allowed, with_remedies};
 use crate::runtime::StreamsError;
 use crate::runtime::application::Application;
 use crate::serde::{Evidence, JSON_FORMAT, Mismatch, StoreSerde, outage};
-use crate::task::state::{Buffered, StoreBuilder, StoreKind, ValueFormat};
+use crate::task::state::{BufferedRecord, StoreBuilder, StoreKind, ValueFormat};
 use crate::task::{OffsetRange, RowFormat};
 
 /// Returns why this version cannot use the stored rows. `before` is what their writer has committed.
@@ -105,7 +105,8 @@ fn test_rows(kind: StoreKind, rows: &[LoggedRow], keys: &mut Tally<'_>, values: 
         let Some(value) = &row.value else { continue };
         if !matches!(kind, StoreKind::Changes | StoreKind::Joins) {
             values.test(value, is_newest);
-        } else if let Some(value) = Buffered::decode(value).and_then(|(record, _)| record.new) {
+        } else if let Some(value) = BufferedRecord::decode(value).and_then(|(record, _)| record.new)
+        {
             values.test(&value, is_newest);
         }
     }

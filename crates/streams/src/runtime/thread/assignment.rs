@@ -20,11 +20,11 @@ use tokio::time::Instant;
 
 use super::StreamThread;
 use crate::limits::{ABSENCE_MS_MIN, LOOKUP_WARNING_INTERVAL, RETRY_PAUSE};
-use crate::runtime::active::Active;
+use crate::runtime::active::ActiveTask;
 use crate::runtime::application::Application;
 use crate::runtime::input::Input;
 use crate::runtime::lookup::{Lookup, Role};
-use crate::runtime::own_commits::Behind;
+use crate::runtime::own_commits::StaleOffset;
 use crate::runtime::state_dir::TaskStores;
 use crate::runtime::table_fill::TableFill;
 use crate::runtime::{RestoreStage, StreamsError};
@@ -299,7 +299,7 @@ impl StreamThread {
         let inputs = active.flat_map(|(task, _)| self.plan.inputs(*task, &lookup.counts));
         let behind = self.own_commits.behind(inputs, &lookup.committed);
 
-        let Some(Behind {
+        let Some(StaleOffset {
             partition,
             committed,
             found,
@@ -368,7 +368,7 @@ impl StreamThread {
             inputs.push(input);
         }
 
-        let mut active = Active::new(task, stores, inputs, part);
+        let mut active = ActiveTask::new(task, stores, inputs, part);
         // The inputs are those of the look-up before the restore. If the thread's plan has lost one since, its
         // records would find no task, so the task has to restart.
         let is_unknown = |input: &Input| self.plan.reader_of(&input.partition).is_none();
@@ -450,7 +450,7 @@ impl StreamThread {
 
     /// Warns of a task that has state but no offsets. The offsets of a stopped application expire,
     /// and its changelogs do not.
-    fn warn_of_lost_offsets(&mut self, active: &Active) {
+    fn warn_of_lost_offsets(&mut self, active: &ActiveTask) {
         let has_rows =
             |store: &&Rc<StoreSlot>| store.changelog.is_some() && store.approximate_len() > 0;
         if active.inputs.iter().all(|input| input.committed.is_none())

@@ -20,9 +20,9 @@ use crate::limits::{
     HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL, RETRY_PAUSE, RETRY_PAUSE_MAX, SETTLE_PATIENCE,
     STEP_TIME_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX, WITHHELD_BYTES_MAX,
 };
-use crate::runtime::active::{Active, Phase};
+use crate::runtime::active::{ActiveTask, Phase};
 use crate::runtime::lookup::{Role, unknown};
-use crate::runtime::purge::{Processed, purge};
+use crate::runtime::purge::{ProcessedOffset, purge};
 use crate::runtime::{RestoreStage, State, StreamsError};
 use crate::serde::outage;
 use crate::task::state::{Compaction, StoreSlot};
@@ -72,12 +72,12 @@ impl StreamThread {
             && self.last.commit.elapsed() >= QUERY_COMMIT_INTERVAL;
         let is_due = self.last.commit.elapsed() >= self.commit_interval();
         if !(is_full || is_awaited || is_due || self.is_commit_asked_for()) {
-            if !self.active.values().any(Active::needs_commit) {
+            if !self.active.values().any(ActiveTask::needs_commit) {
                 return Ok(());
             }
             // Without a transaction, the other tasks keep their caches, which save them outputs.
             if !config.is_exactly_once() {
-                return self.commit(Active::needs_commit, |_| false).await;
+                return self.commit(ActiveTask::needs_commit, |_| false).await;
             }
         }
 
@@ -111,7 +111,7 @@ impl StreamThread {
     pub(super) fn commit_interval(&self) -> Duration {
         let usual = self.application.config.commit_every();
         let is_in_burst =
-            |active: &Active| active.task.graph.has_paused.get() && active.task.has_calls();
+            |active: &ActiveTask| active.task.graph.has_paused.get() && active.task.has_calls();
         if !self.active.values().any(is_in_burst) {
             return usual;
         }
@@ -126,7 +126,7 @@ impl StreamThread {
                 .values()
                 .filter(|active| active.phase == Phase::Working)
         };
-        let withheld = working().map(Active::withheld_bytes).sum();
+        let withheld = working().map(ActiveTask::withheld_bytes).sum();
         self.transaction_size.is_filled_by(withheld)
             || withheld >= WITHHELD_BYTES_MAX
             || working().any(|active| active.task.commit_requested() || active.must_restart())
@@ -152,7 +152,7 @@ impl StreamThread {
     /// Commits the wanted tasks as far as they settle in time. The others get a commit when they have.
     async fn commit(
         &mut self,
-        is_wanted: impl Fn(&Active) -> bool,
+        is_wanted: impl Fn(&ActiveTask) -> bool,
         is_needed: impl Fn(TaskId) -> bool,
     ) -> Result<(), StreamsError> {
         let began = Instant::now();
@@ -209,7 +209,7 @@ impl StreamThread {
     /// without a limit for those that are needed.
     async fn settle(
         &mut self,
-        is_wanted: impl Fn(&Active) -> bool,
+        is_wanted: impl Fn(&ActiveTask) -> bool,
         is_needed: impl Fn(TaskId) -> bool,
     ) -> Result<(), StreamsError> {
         // A task that has missed an earlier commit is slow, and must not delay each of the next ones.
@@ -536,7 +536,7 @@ impl StreamThread {
                     .iter()
                     .any(|topic| *topic.name == *input.partition.topic);
                 if is_repartition && let Some(offset) = input.committed {
-                    processed.push(Processed {
+                    processed.push(ProcessedOffset {
                         partition: input.partition.clone(),
                         topic_id: input.topic_id,
                         offset,

@@ -37,7 +37,7 @@ use self::deployment::Deployment;
 pub(super) use self::life::{Orders, run};
 use self::waits::Failures;
 use super::StreamsError;
-use super::active::{Active, Phase};
+use super::active::{ActiveTask, Phase};
 use super::application::Application;
 use super::globals::Globals;
 use super::input::Input;
@@ -62,7 +62,7 @@ pub(super) type Question = Box<dyn FnOnce(&StreamThread) + Send>;
 pub(super) struct StreamThread {
     pub application: Arc<Application>,
     pub name: String,
-    pub active: BTreeMap<TaskId, Active>,
+    pub active: BTreeMap<TaskId, ActiveTask>,
     pub restorer: Restorer,
     pub globals: Globals,
     pub sender: Sender,
@@ -225,7 +225,7 @@ impl StreamThread {
         // Taking records only when all are processed keeps at most one fetch here and one in the consumer. But one
         // task's backlog must not keep records from the others.
         let is_starved = self.last.intake.elapsed() >= ROUND_TIME_MAX
-            && self.active.values().any(Active::lacks_records);
+            && self.active.values().any(ActiveTask::lacks_records);
         if !has_processed || is_starved {
             self.last.intake = Instant::now();
             while let Some(event) = self.consumer.try_next() {
@@ -237,7 +237,7 @@ impl StreamThread {
         self.commit_if_due().await?;
         self.inform_coordinator();
         self.publish();
-        let has_burst = self.unpaused().any(Active::can_go_on);
+        let has_burst = self.unpaused().any(ActiveTask::can_go_on);
         Ok(has_restored || has_processed || has_burst || self.next_turn.is_some())
     }
 
@@ -276,7 +276,7 @@ impl StreamThread {
     }
 
     /// Returns the tasks that are neither paused with their application, nor held by themselves.
-    fn unpaused(&self) -> impl Iterator<Item = &Active> {
+    fn unpaused(&self) -> impl Iterator<Item = &ActiveTask> {
         self.active
             .iter()
             .filter(|(id, _)| !self.is_paused() && !self.application.config.holds(**id))
@@ -360,7 +360,7 @@ impl StreamThread {
         while self
             .active
             .values()
-            .map(Active::cached_bytes)
+            .map(ActiveTask::cached_bytes)
             .sum::<usize>()
             > share
             && let Some(largest) = self

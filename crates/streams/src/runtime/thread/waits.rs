@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::StreamThread;
 use crate::limits::STALL_WARNING_INTERVAL;
-use crate::runtime::active::{Active, Wait};
+use crate::runtime::active::{ActiveTask, Wait};
 use crate::runtime::{Stall, StreamsError};
 
 /// The failures since the last commit that has moved anything.
@@ -110,7 +110,7 @@ impl StreamThread {
         )
     }
 
-    fn backlog_stall_of(&self, active: &Active) -> Option<Stall> {
+    fn backlog_stall_of(&self, active: &ActiveTask) -> Option<Stall> {
         let (duration, operator) = active.task.graph.backlog_wait()?;
         let since = Instant::now().checked_sub(duration)?;
         Stall::after_patience(
@@ -127,7 +127,7 @@ impl StreamThread {
         )
     }
 
-    fn memory_stall_of(&self, active: &Active) -> Option<Stall> {
+    fn memory_stall_of(&self, active: &ActiveTask) -> Option<Stall> {
         let since = active.overfull_since?;
         let store = active
             .stores
@@ -144,7 +144,7 @@ impl StreamThread {
         })
     }
 
-    fn stall_of(&self, active: &Active) -> Option<Stall> {
+    fn stall_of(&self, active: &ActiveTask) -> Option<Stall> {
         let (wait, since) = active.wait.as_ref()?;
         let (cause, reason) = match wait {
             Wait::Calls => (

@@ -33,7 +33,7 @@ pub(crate) use self::survey::Front;
 use self::survey::{Questions, Support};
 pub(super) use self::survey::{Survey, TAG, tag};
 use super::StreamsError;
-use super::active::Active;
+use super::active::ActiveTask;
 use super::plan::{PartitionCounts, Plan};
 use crate::limits::{
     IDLE_STEP_MAX, MEMBERS_CHECK_INTERVAL, SURVEY_INTERVAL, URGENT_SURVEY_INTERVAL,
@@ -82,7 +82,7 @@ pub(super) struct Holder {
 
 impl Watermarks {
     /// Returns the time until the next survey is due; `None` if one is under way or none is needed.
-    pub(super) fn due_in(&self, tasks: &BTreeMap<TaskId, Active>) -> Option<Duration> {
+    pub(super) fn due_in(&self, tasks: &BTreeMap<TaskId, ActiveTask>) -> Option<Duration> {
         if !self.survey.is_empty() {
             return None;
         }
@@ -107,7 +107,7 @@ impl Watermarks {
         group: &str,
         plan: Arc<Plan>,
         counts: Arc<PartitionCounts>,
-        tasks: &BTreeMap<TaskId, Active>,
+        tasks: &BTreeMap<TaskId, ActiveTask>,
     ) {
         let checks_members = self
             .members_checked_at
@@ -125,7 +125,7 @@ impl Watermarks {
     pub(super) fn surveyed(
         &mut self,
         found: Result<Result<Survey, StreamsError>, JoinError>,
-        tasks: &mut BTreeMap<TaskId, Active>,
+        tasks: &mut BTreeMap<TaskId, ActiveTask>,
     ) -> Result<(), StreamsError> {
         let elapsed = self
             .surveyed_at

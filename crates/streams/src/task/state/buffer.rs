@@ -30,7 +30,7 @@ const JOIN_KEY_SUFFIX_BYTES: usize = size_of::<i32>();
 
 /// A record that waits, with where it came from.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Buffered {
+pub(crate) struct BufferedRecord {
     pub timestamp: i64,
     pub headers: Headers,
     pub source: Source,
@@ -45,7 +45,7 @@ pub(crate) struct Parts {
     pub new: Option<Blob>,
 }
 
-impl Buffered {
+impl BufferedRecord {
     pub(crate) fn of(context: &Context<'_>, Parts { old, new }: Parts) -> Self {
         let source = context.graph.source.borrow();
         // The raw record is not kept: dead letters of what comes out of a buffer have none.
@@ -188,7 +188,12 @@ impl ChangeBuffer {
         }
     }
 
-    pub(crate) fn put(&mut self, time: i64, key: Blob, record: Buffered) -> Result<(), TableError> {
+    pub(crate) fn put(
+        &mut self,
+        time: i64,
+        key: Blob,
+        record: BufferedRecord,
+    ) -> Result<(), TableError> {
         self.changed.insert(key.clone(), ());
         self.rows.put(time, key, record)
     }
@@ -242,7 +247,7 @@ impl ChangeBuffer {
 
     pub(crate) fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), TableError> {
         self.rows.remove(key)?;
-        match value.and_then(Buffered::decode) {
+        match value.and_then(BufferedRecord::decode) {
             Some((record, time)) => self.rows.put(time, Blob::from(key), record),
             None => Ok(()),
         }
@@ -281,7 +286,7 @@ impl JoinBuffer {
         changelog: Option<&Arc<str>>,
         grace_ms: i64,
         key: &[u8],
-        record: Buffered,
+        record: BufferedRecord,
     ) -> Result<bool, TableError> {
         // `closing_time` is the highest timestamp, adjusted to the upstream watermark if the operator has one.
         if self
@@ -320,7 +325,7 @@ impl JoinBuffer {
 
     /// Returns the earliest record if it is not after `time`: its key in the buffer, its own key, and
     /// the record.
-    pub(crate) fn due(&self, time: i64) -> Option<(Vec<u8>, Vec<u8>, Buffered)> {
+    pub(crate) fn due(&self, time: i64) -> Option<(Vec<u8>, Vec<u8>, BufferedRecord)> {
         let (row_key, record) = self.rows.first()?;
         let is_due = record.timestamp <= time;
         let own = row_key
@@ -364,7 +369,7 @@ impl JoinBuffer {
             return Ok(());
         }
 
-        match value.and_then(Buffered::decode) {
+        match value.and_then(BufferedRecord::decode) {
             Some((record, _)) => {
                 self.observed = self.observed.max(Some(record.timestamp));
                 let sequence = row_key
@@ -384,7 +389,7 @@ mod tests {
 
     #[test]
     fn a_restored_key_that_is_too_short_holds_up_no_other_record() {
-        let value = Buffered::default().encode(0);
+        let value = BufferedRecord::default().encode(0);
         let row_key = [
             &[0; JOIN_KEY_PREFIX_BYTES][..],
             b"k",

@@ -464,7 +464,7 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
         found.iter().map(|found| self.read(found)).collect()
     }
 
-    fn read(&self, found: &window::Found) -> ProcessResult<(K, i64, Stamped<V>)> {
+    fn read(&self, found: &window::WindowEntry) -> ProcessResult<(K, i64, Stamped<V>)> {
         Ok((
             self.0.key.deserialize(&found.key)?,
             found.start,
@@ -508,8 +508,8 @@ impl<K: 'static, V: 'static> SessionStore<'_, K, V> {
         self.read(session::ended(self.0.slot, (from, to))?)
     }
 
-    fn read(&self, found: Vec<session::Found>) -> ProcessResult<Vec<(Windowed<K>, V)>> {
-        let read = |found: session::Found| {
+    fn read(&self, found: Vec<session::SessionEntry>) -> ProcessResult<Vec<(Windowed<K>, V)>> {
+        let read = |found: session::SessionEntry| {
             let windowed = Windowed {
                 key: self.0.key.deserialize(&found.key)?,
                 window: found.window,

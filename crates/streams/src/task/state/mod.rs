@@ -31,7 +31,7 @@ mod versions;
 pub(crate) mod window;
 
 pub(crate) use self::blob::{Blob, Scratch};
-pub(crate) use self::buffer::{Buffered, ChangeBuffer, Parts};
+pub(crate) use self::buffer::{BufferedRecord, ChangeBuffer, Parts};
 pub use self::builder::StoreBuilder;
 pub(crate) use self::builder::{StoreKind, WindowSettings};
 pub(crate) use self::checkpoint::{Checkpoint, RestoreSource};

@@ -43,7 +43,7 @@ pub(crate) struct Segments {
 
 /// Whether a row was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Put {
+pub(crate) enum PutOutcome {
     Done,
     /// It is past the retention, but its segment is still there.
     Late,
@@ -127,7 +127,7 @@ impl Segments {
         time: i64,
         key: &[u8],
         value: Option<&[u8]>,
-    ) -> Result<Put, TableError> {
+    ) -> Result<PutOutcome, TableError> {
         self.observed = self.observed.max(time);
         let left_behind = self.left_behind(self.observed);
         let segment = self.segment(time);
@@ -136,7 +136,7 @@ impl Segments {
             self.tables = self.tables.split_off(&oldest);
         }
         if segment < oldest {
-            return Ok(Put::Expired);
+            return Ok(PutOutcome::Expired);
         }
 
         let new = || Table::new(self.folder.as_ref().map(|folder| folder.join(segment)));
@@ -145,9 +145,9 @@ impl Segments {
             .or_insert_with(new)
             .put(key, value)?;
         Ok(if time <= left_behind {
-            Put::Late
+            PutOutcome::Late
         } else {
-            Put::Done
+            PutOutcome::Done
         })
     }
 

@@ -9,14 +9,14 @@ use super::engine::StoredRows;
 use super::files::{Compaction, Files, Folder, SavedRow};
 use crate::error::TableError;
 
-pub(super) enum Saved {
+pub(super) enum SavedRows {
     Tree(Files),
     Own(Folder, Box<dyn StoredRows>),
 }
 
 type Rows<'r> = Box<dyn Iterator<Item = Result<SavedRow, TableError>> + 'r>;
 
-impl Saved {
+impl SavedRows {
     /// Opens the rows in the folder, or begins with none.
     pub(super) fn open(folder: &Folder) -> Result<Self, TableError> {
         let Some(engine) = &folder.engine else {

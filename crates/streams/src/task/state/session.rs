@@ -12,7 +12,7 @@ use crate::error::OperatorError;
 use crate::windows::Window;
 
 /// A row of a session store, taken apart.
-pub(crate) struct Found {
+pub(crate) struct SessionEntry {
     pub key: Blob,
     pub window: Window,
     pub row: Blob,
@@ -45,7 +45,7 @@ pub(crate) fn find(
     key: &[u8],
     end_min: i64,
     start_max: i64,
-) -> Result<Vec<Found>, OperatorError> {
+) -> Result<Vec<SessionEntry>, OperatorError> {
     let low = row_key(
         key,
         Window {
@@ -68,12 +68,18 @@ pub(crate) fn find(
 
 /// All keys' sessions that end within the times, in the order of their ends, then starts, then
 /// keys.
-pub(crate) fn ended(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
+pub(crate) fn ended(
+    slot: &StoreSlot,
+    times: (i64, i64),
+) -> Result<Vec<SessionEntry>, OperatorError> {
     by_end(slot, times, Segments::earliest_closed)
 }
 
 /// Returns what [`ended`] returns, and also the sessions past the retention that are still there.
-pub(crate) fn closed(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
+pub(crate) fn closed(
+    slot: &StoreSlot,
+    times: (i64, i64),
+) -> Result<Vec<SessionEntry>, OperatorError> {
     by_end(slot, times, |_| 0)
 }
 
@@ -81,7 +87,7 @@ fn by_end(
     slot: &StoreSlot,
     times: (i64, i64),
     earliest: fn(&Segments) -> i64,
-) -> Result<Vec<Found>, OperatorError> {
+) -> Result<Vec<SessionEntry>, OperatorError> {
     let mut found = scan(slot, times, (Bound::Unbounded, Bound::Unbounded), earliest)?;
     found.sort_by(|a, b| {
         (a.window.end, a.window.start, &a.key).cmp(&(b.window.end, b.window.start, &b.key))
@@ -90,7 +96,7 @@ fn by_end(
 }
 
 /// All sessions that are kept.
-pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<Found>, OperatorError> {
+pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<SessionEntry>, OperatorError> {
     scan(
         slot,
         (0, i64::MAX),
@@ -104,7 +110,7 @@ fn scan(
     (from, to): (i64, i64),
     keys: (Bound<&[u8]>, Bound<&[u8]>),
     earliest: fn(&Segments) -> i64,
-) -> Result<Vec<Found>, OperatorError> {
+) -> Result<Vec<SessionEntry>, OperatorError> {
     let mut found = Vec::new();
     if let Contents::Segments(segments) = &*slot.contents.borrow() {
         let from = from.max(earliest(segments));
@@ -112,7 +118,7 @@ fn scan(
             if let Some((key, window)) = split(row_key)
                 && (from..=to).contains(&window.end)
             {
-                found.push(Found {
+                found.push(SessionEntry {
                     key: key.into(),
                     window,
                     row: row.into(),

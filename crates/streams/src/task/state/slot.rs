@@ -10,7 +10,7 @@ use super::buffer::{ChangeBuffer, JoinBuffer};
 use super::builder::{StoreBuilder, StoreKind};
 use super::checkpoint::Home;
 use super::held_back::{Change, Flush, HeldBack};
-use super::rows::{Put, Reads, Segments};
+use super::rows::{PutOutcome, Reads, Segments};
 use super::spill::Spill;
 use super::table::Table;
 use super::values::ValueFormat;
@@ -425,19 +425,19 @@ impl StoreSlot {
         let put = match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => {
                 evicted = put_row(table, recent, key, row).map_err(storage)?;
-                Put::Done
+                PutOutcome::Done
             }
             Contents::Segments(segments) => {
                 segments.put(self.time_of(key), key, row).map_err(storage)?
             }
-            Contents::Changes(_) | Contents::Joins(_) => Put::Done,
+            Contents::Changes(_) | Contents::Joins(_) => PutOutcome::Done,
         };
 
         if let Some(evicted) = evicted {
             self.log_row(context, &evicted, None);
         }
         // On disk, Kafka notices a late row only when its segment is gone; in memory, always.
-        if put == Put::Expired || (put == Put::Late && self.spec.in_memory) {
+        if put == PutOutcome::Expired || (put == PutOutcome::Late && self.spec.in_memory) {
             context.drop_record("it is too late for the store");
         }
         self.spill_if_due(Some(context.graph))

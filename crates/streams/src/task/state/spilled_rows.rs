@@ -6,7 +6,7 @@
 use std::ops::Bound;
 
 use super::blob::Blob;
-use super::buffer::Buffered;
+use super::buffer::BufferedRecord;
 use super::files::Folder;
 use super::table::Table;
 use crate::error::TableError;
@@ -103,7 +103,7 @@ impl SpilledRows {
     }
 
     /// Returns a key's row and its buffer time.
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<(Buffered, i64)>, TableError> {
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<(BufferedRecord, i64)>, TableError> {
         let mut time = None;
         if Self::accepts(key) {
             self.table.get(&by_key(key), &mut |bytes| {
@@ -114,13 +114,13 @@ impl SpilledRows {
 
         let mut row = None;
         self.table.get(&by_position(time, key), &mut |bytes| {
-            row = Buffered::decode(bytes);
+            row = BufferedRecord::decode(bytes);
         })?;
         row.ok_or_else(|| self.damaged()).map(Some)
     }
 
     /// Removes and returns a key's row.
-    pub(super) fn take(&mut self, key: &[u8]) -> Result<Option<(Buffered, i64)>, TableError> {
+    pub(super) fn take(&mut self, key: &[u8]) -> Result<Option<(BufferedRecord, i64)>, TableError> {
         let row = self.get(key)?;
         if let Some((_, time)) = &row {
             self.remove(*time, key)?;
@@ -129,12 +129,12 @@ impl SpilledRows {
     }
 
     /// Removes and returns the first rows, in order. There must be at least one.
-    pub(super) fn take_first(&mut self) -> Result<Vec<(Position, Buffered)>, TableError> {
+    pub(super) fn take_first(&mut self) -> Result<Vec<(Position, BufferedRecord)>, TableError> {
         let from = by_position(self.floor.0, &self.floor.1);
         let mut rows = Vec::new();
         let mut visit = |row_key: &[u8], bytes: &[u8]| {
             let key = Blob::from(&row_key[POSITION_PREFIX_BYTES..]);
-            rows.push(Buffered::decode(bytes).map(|(record, time)| ((time, key), record)));
+            rows.push(BufferedRecord::decode(bytes).map(|(record, time)| ((time, key), record)));
             rows.len() < SPILL_CHUNK_ROWS
         };
         self.table.scan(

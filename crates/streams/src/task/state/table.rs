@@ -9,7 +9,7 @@ use std::ops::Bound;
 
 use super::blob::{Blob, BlobMap};
 use super::files::{Compaction, Folder, SavedRow};
-use super::saved::Saved;
+use super::saved::SavedRows;
 use crate::error::TableError;
 use crate::limits::KEY_BYTES_MAX;
 
@@ -23,12 +23,12 @@ const GATHERED_ROWS: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Table {
-    unsaved: RefCell<Unsaved>,
+    unsaved: RefCell<UnsavedRows>,
     heap_bytes: usize,
     /// `None` for a table in memory.
     folder: Option<Folder>,
     /// `None` until the first rows are saved.
-    files: Option<Saved>,
+    files: Option<SavedRows>,
     /// `Some` for a table in memory that has spilled. It is dropped after `files`.
     temporary: Option<Temporary>,
 }
@@ -46,12 +46,12 @@ impl Drop for Temporary {
 
 /// Rows in memory; `None` hides a saved row. Many tables are never scanned, so the rows are hashed
 /// until the first scan.
-enum Unsaved {
+enum UnsavedRows {
     Hashed(BlobMap<Option<Blob>>),
     Ordered(BTreeMap<Blob, Option<Blob>>),
 }
 
-impl Default for Unsaved {
+impl Default for UnsavedRows {
     fn default() -> Self {
         Self::Hashed(BlobMap::default())
     }
@@ -69,7 +69,7 @@ impl Table {
     /// Opens a table that has saved rows.
     pub(super) fn open(folder: Folder) -> Result<Self, TableError> {
         let table = Self {
-            files: Some(Saved::open(&folder)?),
+            files: Some(SavedRows::open(&folder)?),
             ..Self::new(Some(folder.clone()))
         };
         if table.has_saved_rows() {
@@ -83,8 +83,8 @@ impl Table {
     pub(crate) fn get(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), TableError> {
         let unsaved = self.unsaved.borrow();
         let found = match &*unsaved {
-            Unsaved::Hashed(rows) => rows.get(key),
-            Unsaved::Ordered(rows) => rows.get(&Blob::from(key)),
+            UnsavedRows::Hashed(rows) => rows.get(key),
+            UnsavedRows::Ordered(rows) => rows.get(&Blob::from(key)),
         };
         match (found, &self.files) {
             (Some(Some(value)), _) => read(value),
@@ -109,10 +109,10 @@ impl Table {
         let is_kept = value.is_some() || self.files.is_some();
         self.heap_bytes += if is_kept { size(&value) } else { 0 };
         let old = match self.unsaved.get_mut() {
-            Unsaved::Hashed(rows) if is_kept => rows.insert(key, value),
-            Unsaved::Ordered(rows) if is_kept => rows.insert(key, value),
-            Unsaved::Hashed(rows) => rows.swap_remove(&key),
-            Unsaved::Ordered(rows) => rows.remove(&key),
+            UnsavedRows::Hashed(rows) if is_kept => rows.insert(key, value),
+            UnsavedRows::Ordered(rows) if is_kept => rows.insert(key, value),
+            UnsavedRows::Hashed(rows) => rows.swap_remove(&key),
+            UnsavedRows::Ordered(rows) => rows.remove(&key),
         };
         self.heap_bytes -= old.as_ref().map_or(0, size);
         Ok(())
@@ -157,28 +157,28 @@ impl Table {
     }
 
     fn ordered(&self) -> Ref<'_, BTreeMap<Blob, Option<Blob>>> {
-        if matches!(*self.unsaved.borrow(), Unsaved::Hashed(_))
-            && let Unsaved::Hashed(rows) = self.unsaved.take()
+        if matches!(*self.unsaved.borrow(), UnsavedRows::Hashed(_))
+            && let UnsavedRows::Hashed(rows) = self.unsaved.take()
         {
             self.unsaved
-                .replace(Unsaved::Ordered(rows.into_iter().collect()));
+                .replace(UnsavedRows::Ordered(rows.into_iter().collect()));
         }
         Ref::map(self.unsaved.borrow(), |unsaved| match unsaved {
-            Unsaved::Ordered(rows) => rows,
-            Unsaved::Hashed(_) => unreachable!("the rows were ordered above"),
+            UnsavedRows::Ordered(rows) => rows,
+            UnsavedRows::Hashed(_) => unreachable!("the rows were ordered above"),
         })
     }
 
     pub(super) fn unsaved_len(&self) -> usize {
         match &*self.unsaved.borrow() {
-            Unsaved::Hashed(rows) => rows.len(),
-            Unsaved::Ordered(rows) => rows.len(),
+            UnsavedRows::Hashed(rows) => rows.len(),
+            UnsavedRows::Ordered(rows) => rows.len(),
         }
     }
 
     /// Returns the number of rows. It is exact in memory, and may be too high on disk.
     pub(super) fn approximate_len(&self) -> usize {
-        self.unsaved_len() + self.files.as_ref().map_or(0, Saved::approximate_len)
+        self.unsaved_len() + self.files.as_ref().map_or(0, SavedRows::approximate_len)
     }
 
     pub(super) fn has_saved_rows(&self) -> bool {
@@ -201,7 +201,7 @@ impl Table {
 
     pub(super) fn spilled_len(&self) -> usize {
         let files = self.files.as_ref().filter(|_| self.is_spilled());
-        files.map_or(0, Saved::approximate_len)
+        files.map_or(0, SavedRows::approximate_len)
     }
 
     /// Moves the rows of a table in memory to temporary files, unless a key is too long for those.
@@ -209,8 +209,8 @@ impl Table {
         if !self.is_spilled() {
             let is_too_long = |key: &Blob| key.len() > KEY_BYTES_MAX;
             let has_long_key = match self.unsaved.get_mut() {
-                Unsaved::Hashed(rows) => rows.keys().any(is_too_long),
-                Unsaved::Ordered(rows) => rows.keys().any(is_too_long),
+                UnsavedRows::Hashed(rows) => rows.keys().any(is_too_long),
+                UnsavedRows::Ordered(rows) => rows.keys().any(is_too_long),
             };
             if has_long_key {
                 return Ok(());
@@ -230,7 +230,7 @@ impl Table {
     /// Saves the changes, but keeps hashed rows in memory, where they are found several times faster.
     pub(super) fn copy_to_disk(&mut self, compaction: Compaction) -> Result<(), TableError> {
         let heap_bytes = self.heap_bytes;
-        if let Some(rows @ Unsaved::Hashed(_)) = self.write_run()? {
+        if let Some(rows @ UnsavedRows::Hashed(_)) = self.write_run()? {
             self.unsaved = rows.into();
             self.heap_bytes = heap_bytes;
         }
@@ -238,7 +238,7 @@ impl Table {
     }
 
     /// Returns the rows that were moved to disk, if any.
-    fn write_run(&mut self) -> Result<Option<Unsaved>, TableError> {
+    fn write_run(&mut self) -> Result<Option<UnsavedRows>, TableError> {
         let Some(folder) = &self.folder else {
             return Ok(None);
         };
@@ -248,13 +248,13 @@ impl Table {
 
         let files = match &mut self.files {
             Some(files) => files,
-            none => none.insert(Saved::open(folder)?),
+            none => none.insert(SavedRows::open(folder)?),
         };
         match &*self.unsaved.borrow() {
-            Unsaved::Ordered(rows) => {
+            UnsavedRows::Ordered(rows) => {
                 files.add(rows.iter().map(|(key, value)| (key.clone(), value.clone())))?
             }
-            Unsaved::Hashed(rows) => files.add(sorted(rows))?,
+            UnsavedRows::Hashed(rows) => files.add(sorted(rows))?,
         }
 
         self.heap_bytes = 0;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use super::blob::{Blob, BlobMap};
-use super::buffer::Buffered;
+use super::buffer::BufferedRecord;
 use super::files::Folder;
 use super::spilled_rows::{Position, SpilledRows};
 use crate::error::TableError;
@@ -52,7 +52,7 @@ pub(crate) struct TimedRows {
     /// How long after its buffer time a row is due.
     wait_ms: i64,
     times: BlobMap<i64>,
-    records: BTreeMap<Position, Box<Buffered>>,
+    records: BTreeMap<Position, Box<BufferedRecord>>,
     /// Its rows are not in the two maps above, and none is later than `sizes.expired_until`.
     spilled: Option<Box<SpilledRows>>,
     /// The spilled rows count too.
@@ -116,13 +116,13 @@ impl TimedRows {
     }
 
     /// Returns the key and the record with the earliest buffer time.
-    pub(crate) fn first(&self) -> Option<(&Blob, &Buffered)> {
+    pub(crate) fn first(&self) -> Option<(&Blob, &BufferedRecord)> {
         let ((_, key), record) = self.records.first_key_value()?;
         Some((key, record))
     }
 
     /// Returns a key's record and its buffer time, unless it is spilled.
-    pub(super) fn in_memory(&self, key: &[u8]) -> Option<(&Buffered, i64)> {
+    pub(super) fn in_memory(&self, key: &[u8]) -> Option<(&BufferedRecord, i64)> {
         let time = *self.times.get(key)?;
         Some((self.records.get(&(time, Blob::from(key)))?, time))
     }
@@ -141,7 +141,7 @@ impl TimedRows {
         &mut self,
         time: i64,
         key: Blob,
-        mut record: Buffered,
+        mut record: BufferedRecord,
     ) -> Result<(), TableError> {
         self.load(&key)?;
         self.newest = self.newest.max(record.timestamp);
@@ -210,7 +210,7 @@ impl TimedRows {
         Ok(())
     }
 
-    fn keep_loaded(&mut self, rows: impl IntoIterator<Item = (Position, Buffered)>) {
+    fn keep_loaded(&mut self, rows: impl IntoIterator<Item = (Position, BufferedRecord)>) {
         for ((time, key), record) in rows {
             self.times.insert(key.clone(), time);
             self.records.insert((time, key), Box::new(record));
@@ -280,10 +280,10 @@ mod tests {
             let repeats = if number == 0 { KEY_BYTES_MAX } else { 1 };
             let key = Blob::from(number.to_string().repeat(repeats).as_bytes());
             let time = step / 4 - random.below(300) as i64;
-            let record = Buffered {
+            let record = BufferedRecord {
                 timestamp: time,
                 prior: Some(Blob::from(&step.to_be_bytes()[..])),
-                ..Buffered::default()
+                ..BufferedRecord::default()
             };
             let action = random.below(12);
             for rows in [&mut spilling, &mut plain] {

@@ -13,7 +13,7 @@ use crate::error::{OperatorError, ProcessResult};
 use crate::task::Context;
 
 /// A row of a window store, taken apart.
-pub(crate) struct Found {
+pub(crate) struct WindowEntry {
     pub key: Blob,
     pub start: i64,
     pub row: Blob,
@@ -65,7 +65,7 @@ pub(crate) fn fetch(
     key: &[u8],
     (from, to): (i64, i64),
     backwards: bool,
-) -> Result<Vec<Found>, OperatorError> {
+) -> Result<Vec<WindowEntry>, OperatorError> {
     let from = from.max(0);
     let low = row_key(key, from, 0);
     let high = row_key(key, to, i32::MAX);
@@ -76,12 +76,18 @@ pub(crate) fn fetch(
 }
 
 /// All keys' rows whose windows start within the times, in the order of time, then key.
-pub(crate) fn fetch_all(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
+pub(crate) fn fetch_all(
+    slot: &StoreSlot,
+    times: (i64, i64),
+) -> Result<Vec<WindowEntry>, OperatorError> {
     by_start(slot, times, Segments::earliest)
 }
 
 /// Returns what [`fetch_all`] returns, and also the rows past the retention that are still there.
-pub(crate) fn closed(slot: &StoreSlot, times: (i64, i64)) -> Result<Vec<Found>, OperatorError> {
+pub(crate) fn closed(
+    slot: &StoreSlot,
+    times: (i64, i64),
+) -> Result<Vec<WindowEntry>, OperatorError> {
     by_start(slot, times, |_| 0)
 }
 
@@ -89,7 +95,7 @@ fn by_start(
     slot: &StoreSlot,
     times: (i64, i64),
     earliest: fn(&Segments) -> i64,
-) -> Result<Vec<Found>, OperatorError> {
+) -> Result<Vec<WindowEntry>, OperatorError> {
     let mut found = scan(
         slot,
         times,
@@ -107,7 +113,7 @@ fn scan(
     keys: (Bound<&[u8]>, Bound<&[u8]>),
     backwards: bool,
     earliest: fn(&Segments) -> i64,
-) -> Result<Vec<Found>, OperatorError> {
+) -> Result<Vec<WindowEntry>, OperatorError> {
     let mut found = Vec::new();
     if let Contents::Segments(segments) = &*slot.contents.borrow() {
         let from = from.max(earliest(segments));
@@ -115,7 +121,7 @@ fn scan(
             if let Some((key, start)) = split(row_key)
                 && (from..=to).contains(&start)
             {
-                found.push(Found {
+                found.push(WindowEntry {
                     key: key.into(),
                     start,
                     row: row.into(),

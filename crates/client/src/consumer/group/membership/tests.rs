@@ -49,13 +49,13 @@ fn kinds(actions: &[Action]) -> Vec<String> {
     actions.iter().map(kind).collect()
 }
 
-fn joined(generation: i32, protocol: &str) -> Joined {
-    Joined {
+fn joined(generation: i32, protocol: &str) -> JoinResult {
+    JoinResult {
         generation,
         protocol: protocol.to_owned(),
         leader: "other".to_owned(),
         member_id: "me".to_owned(),
-        ..Joined::default()
+        ..JoinResult::default()
     }
 }
 
@@ -73,7 +73,7 @@ fn joining() -> Membership {
 fn a_static_leader_that_comes_back_looks_after_the_topics() {
     let mut membership = joining();
     membership.joined(
-        Joined {
+        JoinResult {
             skip_assignment: true,
             ..joined_as_leader(1, &["me"], "t")
         },
@@ -88,23 +88,23 @@ fn a_static_leader_that_comes_back_looks_after_the_topics() {
 }
 
 /// Refused, but with a name to come back under.
-fn named() -> Joined {
-    Joined {
+fn named() -> JoinResult {
+    JoinResult {
         code: ErrorCode::MEMBER_ID_REQUIRED,
         member_id: "me".to_owned(),
-        ..Joined::default()
+        ..JoinResult::default()
     }
 }
 
 /// Made the leader of these members, who all want one topic.
-fn joined_as_leader(generation: i32, members: &[&str], topic: &str) -> Joined {
+fn joined_as_leader(generation: i32, members: &[&str], topic: &str) -> JoinResult {
     let subscription =
         subscription::encode_subscription(Assignor::Range, &[topic.to_owned()], &[], -1)
             .expect("encodes");
     let members = members
         .iter()
         .map(|id| ((*id).to_owned(), None, subscription.clone()));
-    Joined {
+    JoinResult {
         leader: "me".to_owned(),
         members: members.collect(),
         ..joined(generation, "range")
