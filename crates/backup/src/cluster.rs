@@ -26,7 +26,7 @@ pub(crate) const TOPIC_SOURCE: i8 = 1;
 
 /// A partition with its leader.
 #[derive(Debug, Clone)]
-pub(crate) struct Led {
+pub(crate) struct PartitionLeader {
     pub(crate) name: TopicPartition,
     pub(crate) topic_id: Uuid,
     pub(crate) leader: Option<i32>,
@@ -36,8 +36,8 @@ pub(crate) struct Led {
 pub(crate) type Configs = Vec<DescribeConfigsResourceResult<'static>>;
 
 /// Returns a topic's partitions in the order of their numbers.
-pub(crate) fn partitions_of(topic: &Topic) -> Vec<Led> {
-    let partitions = topic.partitions.iter().map(|partition| Led {
+pub(crate) fn partitions_of(topic: &Topic) -> Vec<PartitionLeader> {
+    let partitions = topic.partitions.iter().map(|partition| PartitionLeader {
         name: TopicPartition {
             topic: topic.name.clone(),
             partition: partition.index,
@@ -94,7 +94,7 @@ pub(crate) async fn configs<T>(
 /// asks each leader once, and all leaders at the same time.
 pub(crate) async fn ranges(
     admin: &Admin,
-    partitions: &[&Led],
+    partitions: &[&PartitionLeader],
 ) -> Vec<Result<Range<i64>, ClusterError>> {
     let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (at, led) in partitions.iter().enumerate() {
@@ -133,7 +133,7 @@ pub(crate) async fn ranges(
 
 /// Returns a fetch without a session, which also reads aborted and open transactions.
 pub(crate) fn fetch<'a>(
-    offsets: impl Iterator<Item = (&'a Led, i64)>,
+    offsets: impl Iterator<Item = (&'a PartitionLeader, i64)>,
     bytes_max: usize,
 ) -> Fetch<'a> {
     let partitions = offsets.map(|(led, offset)| FetchFrom {
@@ -152,7 +152,7 @@ pub(crate) fn fetch<'a>(
 /// Calls `take` with the batches of a partition that hold these offsets, in order.
 pub(crate) async fn read(
     admin: &Admin,
-    led: &Led,
+    led: &PartitionLeader,
     mut offsets: Range<i64>,
     mut take: impl FnMut(&AnyBatch<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {

@@ -14,11 +14,11 @@ use crate::limits::{
 
 /// The cluster's last answers about one caller, with their times.
 #[derive(Default)]
-pub struct Remembered(Mutex<Answers>);
+pub struct PermissionCache(Mutex<Answers>);
 
 type Answers = HashMap<String, (Grants, Instant)>;
 
-impl Caller<Remembered> {
+impl Caller<PermissionCache> {
     /// Returns this caller's operations on each of these topic resources.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl Caller<Remembered> {
     }
 }
 
-impl Remembered {
+impl PermissionCache {
     fn get(&self, name: &str) -> Option<Grants> {
         self.lock()
             .get(name)

@@ -2,7 +2,7 @@
 
 use crate::layers::{Layers, Source, Values};
 use crate::names;
-use crate::setting::{Kind, Scope, Setting, Shown};
+use crate::setting::{Kind, Scope, Setting, Visibility};
 use crate::table;
 use crate::topic_config;
 use crate::topic_rules;
@@ -124,12 +124,13 @@ pub fn client_metrics(overrides: &Values) -> Vec<Entry> {
 }
 
 fn is_always_shown(scope: Scope, name: &str) -> bool {
-    table::find(scope, name).is_some_and(|setting| setting.shown == Shown::Always)
+    table::find(scope, name).is_some_and(|setting| setting.shown == Visibility::Always)
 }
 
 fn shown<'a>(scope: Scope, overrides: &'a Values) -> impl Iterator<Item = &'static Setting> + 'a {
-    table::all(scope)
-        .filter(|setting| setting.shown == Shown::Always || overrides.contains_key(setting.name))
+    table::all(scope).filter(|setting| {
+        setting.shown == Visibility::Always || overrides.contains_key(setting.name)
+    })
 }
 
 fn own_value(setting: &Setting, overrides: &Values) -> Option<Value> {

@@ -35,7 +35,7 @@ pub struct Options {
 
 /// The settings of a node, complete and checked.
 #[derive(Debug, Clone)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// The values that are set, for all later look-ups.
     pub layers: Layers,
     /// The node's identity and listeners.
@@ -66,13 +66,16 @@ const SINGLE_NODE: &[(&str, &str)] = &[
 ];
 
 /// Reads, completes and checks the settings of a node.
-pub fn load(options: &Options) -> Result<Loaded, LoadError> {
+pub fn load(options: &Options) -> Result<LoadedConfig, LoadError> {
     load_with(options, &mut |_, _| None)
 }
 
 /// Loads as [`load`] does, with further config providers. Their values are never read again, so a setting
 /// that has one stays as it is for the life of the node.
-pub fn load_with(options: &Options, others: &mut OtherProviders<'_>) -> Result<Loaded, LoadError> {
+pub fn load_with(
+    options: &Options,
+    others: &mut OtherProviders<'_>,
+) -> Result<LoadedConfig, LoadError> {
     let mut draft = Draft::default();
     if let Some(path) = &options.file {
         draft.read_file(path)?;
@@ -101,7 +104,7 @@ pub fn load_with(options: &Options, others: &mut OtherProviders<'_>) -> Result<L
         .map_err(Problem::from)?;
 
     draft.check_listener_names(&node);
-    Ok(Loaded {
+    Ok(LoadedConfig {
         // The variables are kept so that a renewed key or password can be read later.
         layers: layers.with_variables(draft.variables),
         node,

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::setting::{Default, Kind, Mode, Scope, Setting, Shown, Status};
+use crate::setting::{Default, Kind, Mode, Scope, Setting, Status, Visibility};
 use crate::table::{SECTIONS, Section};
 use crate::validity::Validity;
 
@@ -68,7 +68,7 @@ fn write_section(page: &mut String, section: &Section) {
     for setting in section
         .settings
         .iter()
-        .filter(|setting| setting.shown != Shown::Internal)
+        .filter(|setting| setting.shown != Visibility::Internal)
     {
         write_line(
             page,

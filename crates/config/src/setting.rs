@@ -107,7 +107,7 @@ pub enum Status {
 
 /// Whether a setting is shown to users who have not set it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shown {
+pub enum Visibility {
     /// Documented and described.
     Always,
     /// Documented, but described only where it is set.
@@ -134,7 +134,7 @@ pub struct Setting {
     /// What it does, in Markdown.
     pub doc: &'static str,
     /// Whether it is shown to users who have not set it.
-    pub shown: Shown,
+    pub shown: Visibility,
     /// The broker setting that applies if this one has no value, and the factor that converts its
     /// unit.
     pub fallback: Option<(&'static str, i64)>,
@@ -181,7 +181,7 @@ impl Setting {
             mode,
             status,
             doc,
-            shown: Shown::Always,
+            shown: Visibility::Always,
             fallback: None,
             broker_name: None,
             run_time_min: None,
@@ -189,12 +189,12 @@ impl Setting {
     }
 
     pub(crate) const fn internal(mut self) -> Self {
-        self.shown = Shown::Internal;
+        self.shown = Visibility::Internal;
         self
     }
 
     pub(crate) const fn when_set(mut self) -> Self {
-        self.shown = Shown::WhenSet;
+        self.shown = Visibility::WhenSet;
         self
     }
 

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use klamm_config::load::{self, LoadError, Loaded, Options};
+use klamm_config::load::{self, LoadError, LoadedConfig, Options};
 use klamm_config::{Listener, TopicConfig};
 
-fn load_file(text: &str, options: Options) -> Result<Loaded, LoadError> {
+fn load_file(text: &str, options: Options) -> Result<LoadedConfig, LoadError> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("server.properties");
     std::fs::write(&path, text).unwrap();
@@ -73,7 +73,7 @@ log.dirs=/a,/b
 
 #[test]
 fn without_settings_a_node_is_of_its_own() {
-    let Loaded {
+    let LoadedConfig {
         node,
         broker,
         warnings,
@@ -158,7 +158,8 @@ fn flags_come_before_the_file_and_the_file_before_defaults() {
 
 #[test]
 fn a_server_properties_file_works_as_it_is() {
-    let Loaded { node, broker, .. } = load_file(BROKER_AND_CONTROLLER, Options::default()).unwrap();
+    let LoadedConfig { node, broker, .. } =
+        load_file(BROKER_AND_CONTROLLER, Options::default()).unwrap();
     assert_eq!(node.log_dirs, ["/a", "/b"].map(PathBuf::from));
     assert_eq!(
         shown(&node.advertised_broker_listeners),
@@ -558,7 +559,7 @@ fn relative_log_dirs_are_known_by_their_absolute_paths() {
         "log.dirs=a,./b,{}/a\nmetadata.log.dir=b\ncordoned.log.dirs=a",
         here.display()
     );
-    let Loaded { node, broker, .. } = load_file(&text, Options::default()).unwrap();
+    let LoadedConfig { node, broker, .. } = load_file(&text, Options::default()).unwrap();
     assert_eq!(node.log_dirs, [here.join("a"), here.join("b")]);
     assert_eq!(node.metadata_log_dir, here.join("b"));
     assert_eq!(

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_config::setting::{Default, Mode, Scope, Setting, Shown};
+use klamm_config::setting::{Default, Mode, Scope, Setting, Visibility};
 use klamm_config::table::{self, SECTIONS};
 use klamm_config::validity::Validity;
 
@@ -60,7 +60,7 @@ fn every_setting_of_kafka_is_as_kafka_defines_it() {
         let fields: Vec<_> = line.split('\t').collect();
         let setting = table::find(scope(fields[0]), fields[1])
             .unwrap_or_else(|| panic!("{} is missing", fields[1]));
-        let internal = if setting.shown == Shown::Internal {
+        let internal = if setting.shown == Visibility::Internal {
             "internal"
         } else {
             ""
@@ -107,7 +107,8 @@ fn the_table_adds_only_settings_of_its_own() {
         );
     }
     let public = |scope| {
-        let public = table::all(scope).filter(|s| s.shown != Shown::Internal && !is_added(s.name));
+        let public =
+            table::all(scope).filter(|s| s.shown != Visibility::Internal && !is_added(s.name));
         public.count()
     };
     let counts = [

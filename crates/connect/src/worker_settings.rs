@@ -9,7 +9,7 @@ use klamm_client::{ConsumerConfig, NewTopic, ProducerConfig};
 use klamm_text::providers::{Providers, Unresolved};
 
 use crate::config::{Config, ConfigDef, Setting, Settings};
-use crate::exposure::{self, Opened, TRUSTS_VARIABLES};
+use crate::exposure::{self, ExposedSetting, TRUSTS_VARIABLES};
 use crate::java_worker::{JAVA_WORKER, JavaWorker};
 use crate::time::backoff_within;
 use crate::{Error, Plugins};
@@ -194,7 +194,7 @@ impl WorkerSettings {
         &self,
         written: &Settings,
         resolved: &Settings,
-    ) -> Option<Opened> {
+    ) -> Option<ExposedSetting> {
         if !self.checks_rights || self.trusts_variables {
             return None;
         }

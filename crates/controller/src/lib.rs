@@ -66,7 +66,7 @@ pub use health::Health;
 pub use mutation_quota::MutationQuota;
 pub use refusal::Refusal;
 pub use scram_credentials::ScramKeys;
-pub use state::{Appended, Controller, ControllerConfig, Decision, Step};
+pub use state::{AppendPosition, Controller, ControllerConfig, Decision, Step};
 
 /// Producer ids a broker is given at a time.
 pub const PRODUCER_ID_BLOCK_SIZE: i32 = 1000;

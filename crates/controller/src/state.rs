@@ -55,7 +55,7 @@ pub struct Step<'a> {
 
 /// The offset and time at which a record was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendPosition {
     /// Its offset.
     pub offset: i64,
     /// Its batch's timestamp, by the wall clock.
@@ -177,7 +177,7 @@ impl Controller {
     /// software cannot apply, and the node has to stop.
     pub fn apply(
         &mut self,
-        appended: Appended,
+        appended: AppendPosition,
         record: &MetadataRecord<'_>,
     ) -> Result<(), ApplyError> {
         self.apply_run(appended, std::slice::from_ref(record))
@@ -187,7 +187,7 @@ impl Controller {
     /// controller must be dropped.
     pub fn apply_all(
         &mut self,
-        mut appended: Appended,
+        mut appended: AppendPosition,
         records: &[MetadataRecord<'_>],
     ) -> Result<(), ApplyError> {
         for run in record_runs(records) {
@@ -199,7 +199,7 @@ impl Controller {
 
     fn apply_run(
         &mut self,
-        appended: Appended,
+        appended: AppendPosition,
         run: &[MetadataRecord<'_>],
     ) -> Result<(), ApplyError> {
         let before = self.image.clone();
@@ -400,7 +400,7 @@ impl Controller {
         &mut self,
         before: &MetadataImage,
         delta: &MetadataDelta,
-        appended: Appended,
+        appended: AppendPosition,
         record: &MetadataRecord<'_>,
     ) {
         for &id in &delta.brokers {

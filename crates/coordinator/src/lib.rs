@@ -52,8 +52,8 @@ pub use moment::Moment;
 pub use partition::partition_for;
 pub use record::CoordinatorRecord;
 pub use settings::{
-    ConsumerGroupSettings, GroupOverrides, GroupSettings, MigrationPolicy, Ranged, ReadOverrides,
-    ShareGroupSettings, StreamsGroupSettings,
+    BoundedSetting, ConsumerGroupSettings, GroupOverrides, GroupSettings, MigrationPolicy,
+    ReadOverrides, ShareGroupSettings, StreamsGroupSettings,
 };
 pub use shard::{GroupJob, GroupJobResult, Rebalance, Shard};
 pub use share_state::{

@@ -40,11 +40,11 @@ pub struct GroupSettings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroupSettings {
     /// `session.timeout.ms`: a member without a heartbeat for this long leaves the group.
-    pub session_timeout_ms: Ranged,
+    pub session_timeout_ms: BoundedSetting,
     /// `heartbeat.interval.ms`: how often members are told to send heartbeats.
-    pub heartbeat_interval_ms: Ranged,
+    pub heartbeat_interval_ms: BoundedSetting,
     /// `assignment.interval.ms`: the shortest time between two assignments.
-    pub assignment_interval_ms: Ranged,
+    pub assignment_interval_ms: BoundedSetting,
     /// `max.size`: the most members of a group.
     pub max_size: usize,
     /// `initialize.retry.interval.ms`: how long to wait for a partition's state to be initialised
@@ -55,17 +55,17 @@ pub struct ShareGroupSettings {
 impl Default for ShareGroupSettings {
     fn default() -> Self {
         Self {
-            session_timeout_ms: Ranged {
+            session_timeout_ms: BoundedSetting {
                 default: 45_000,
                 min: 45_000,
                 max: 60_000,
             },
-            heartbeat_interval_ms: Ranged {
+            heartbeat_interval_ms: BoundedSetting {
                 default: 5_000,
                 min: 5_000,
                 max: 15_000,
             },
-            assignment_interval_ms: Ranged {
+            assignment_interval_ms: BoundedSetting {
                 default: 1_000,
                 min: 0,
                 max: 15_000,
@@ -80,11 +80,11 @@ impl Default for ShareGroupSettings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
     /// `session.timeout.ms`: a member without a heartbeat for this long leaves the group.
-    pub session_timeout_ms: Ranged,
+    pub session_timeout_ms: BoundedSetting,
     /// `heartbeat.interval.ms`: how often members are told to send heartbeats.
-    pub heartbeat_interval_ms: Ranged,
+    pub heartbeat_interval_ms: BoundedSetting,
     /// `assignment.interval.ms`: the shortest time between two assignments.
-    pub assignment_interval_ms: Ranged,
+    pub assignment_interval_ms: BoundedSetting,
     /// `max.size`: the most members of a group.
     pub max_size: usize,
     /// `assignors`: those that members may ask for; the first is the default.
@@ -100,17 +100,17 @@ pub struct ConsumerGroupSettings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsGroupSettings {
     /// `session.timeout.ms`: a member without a heartbeat for this long leaves the group.
-    pub session_timeout_ms: Ranged,
+    pub session_timeout_ms: BoundedSetting,
     /// `heartbeat.interval.ms`: how often members are told to send heartbeats.
-    pub heartbeat_interval_ms: Ranged,
+    pub heartbeat_interval_ms: BoundedSetting,
     /// `assignment.interval.ms`: the shortest time between two assignments.
-    pub assignment_interval_ms: Ranged,
+    pub assignment_interval_ms: BoundedSetting,
     /// `initial.rebalance.delay.ms`: how long the first assignment of an empty group waits for more members.
-    pub initial_rebalance_delay_ms: Ranged,
+    pub initial_rebalance_delay_ms: BoundedSetting,
     /// `task.offset.interval.ms`: how often members are told to say how far their copies of state are.
-    pub task_offset_interval_ms: Ranged,
+    pub task_offset_interval_ms: BoundedSetting,
     /// `num.standby.replicas`: how many copies of a task's state are kept beside the one in use.
-    pub standby_replicas: Ranged,
+    pub standby_replicas: BoundedSetting,
     /// `acceptable.recovery.lag`: how far behind its changelog a copy may be to count as complete.
     pub acceptable_recovery_lag: i64,
     /// `rack.aware.assignment.tags`: the client tags that members should have.
@@ -160,7 +160,7 @@ pub type ReadOverrides = fn(&klamm_metadata::MetadataImage, &str) -> GroupOverri
 
 /// A setting that a group may override, and the range that the broker allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ranged {
+pub struct BoundedSetting {
     /// The value for groups that set nothing.
     pub default: i32,
     /// The lowest value that a group gets.
@@ -169,7 +169,7 @@ pub struct Ranged {
     pub max: i32,
 }
 
-impl Ranged {
+impl BoundedSetting {
     /// Returns the value for a group whose override is `own`. The override is clamped, since the
     /// range may have changed after it was set.
     #[must_use]
@@ -227,17 +227,17 @@ impl ConsumerGroupSettings {
 impl Default for ConsumerGroupSettings {
     fn default() -> Self {
         Self {
-            session_timeout_ms: Ranged {
+            session_timeout_ms: BoundedSetting {
                 default: 45_000,
                 min: 45_000,
                 max: 60_000,
             },
-            heartbeat_interval_ms: Ranged {
+            heartbeat_interval_ms: BoundedSetting {
                 default: 5_000,
                 min: 5_000,
                 max: 15_000,
             },
-            assignment_interval_ms: Ranged {
+            assignment_interval_ms: BoundedSetting {
                 default: 1_000,
                 min: 0,
                 max: 15_000,
@@ -253,32 +253,32 @@ impl Default for ConsumerGroupSettings {
 impl Default for StreamsGroupSettings {
     fn default() -> Self {
         Self {
-            session_timeout_ms: Ranged {
+            session_timeout_ms: BoundedSetting {
                 default: 45_000,
                 min: 45_000,
                 max: 60_000,
             },
-            heartbeat_interval_ms: Ranged {
+            heartbeat_interval_ms: BoundedSetting {
                 default: 5_000,
                 min: 5_000,
                 max: 15_000,
             },
-            assignment_interval_ms: Ranged {
+            assignment_interval_ms: BoundedSetting {
                 default: 1_000,
                 min: 0,
                 max: 15_000,
             },
-            initial_rebalance_delay_ms: Ranged {
+            initial_rebalance_delay_ms: BoundedSetting {
                 default: 3_000,
                 min: 0,
                 max: i32::MAX,
             },
-            task_offset_interval_ms: Ranged {
+            task_offset_interval_ms: BoundedSetting {
                 default: 60_000,
                 min: 15_000,
                 max: i32::MAX,
             },
-            standby_replicas: Ranged {
+            standby_replicas: BoundedSetting {
                 default: 0,
                 min: 0,
                 max: 2,

@@ -77,8 +77,8 @@ impl Route {
         record: &Record<'_>,
         schemas: &mut Schemas,
     ) -> Result<(), Error> {
-        let key = Renumbered::of(schemas, KEY_PART, Payload::key_of(record)).await?;
-        let value = Renumbered::of(schemas, VALUE_PART, Payload::value_of(record)).await?;
+        let key = RenumberedPayload::of(schemas, KEY_PART, Payload::key_of(record)).await?;
+        let value = RenumberedPayload::of(schemas, VALUE_PART, Payload::value_of(record)).await?;
 
         // A schema id may be in a header instead of the data. The last header of that name gets the new id.
         let mut headers: Vec<Header<'_>> = record.headers.collect();
@@ -132,12 +132,12 @@ impl Route {
 
 /// The parts of a key or value that have got the target's schema id.
 #[derive(Default)]
-struct Renumbered {
+struct RenumberedPayload {
     bytes: Option<Vec<u8>>,
     header: Option<Vec<u8>>,
 }
 
-impl Renumbered {
+impl RenumberedPayload {
     async fn of(
         schemas: &mut Schemas,
         part: usize,

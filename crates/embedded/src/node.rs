@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use klamm_broker::environment::{Environment, SystemClock, SystemRandom, TaskThread};
 use klamm_broker::{FormatOptions, InitialControllers, LogLevel, Observer, Server, WorkerThreads};
-use klamm_config::load::{Loaded, Options, load};
+use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_node::Launch;
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
@@ -45,7 +45,7 @@ impl fmt::Display for Port {
 }
 
 pub(crate) struct Node {
-    running: Option<Running>,
+    running: Option<RunningNode>,
     pub(crate) id: i32,
     pub(crate) client_port: Port,
     _controller_port: Port,
@@ -57,7 +57,7 @@ pub(crate) struct Node {
 /// A step of each start of a node.
 type WhenServing = Arc<dyn Fn(&Server) + Send + Sync>;
 
-struct Running {
+struct RunningNode {
     /// Declared first, so that a drop ends the node before `stop` asks it for an orderly stop.
     _threads: Threads,
     stop: oneshot::Sender<()>,
@@ -143,11 +143,11 @@ impl Node {
         if let Some(step) = self.when_serving.clone() {
             launch = launch.when_serving(move |server| step(server));
         }
-        // The node runs on its own threads. The send fails only if `Running` was dropped, and then nobody waits.
+        // The node runs on its own threads. The send fails only if `RunningNode` was dropped, and then nobody waits.
         environment.spawn(TaskThread::Control, move || async move {
             let _ = report.send(serve(launch, &report, stopped).await);
         });
-        self.running = Some(Running {
+        self.running = Some(RunningNode {
             _threads: threads,
             stop,
             reports,
@@ -159,7 +159,7 @@ impl Node {
 
     /// Waits until the node has started and knows `count` unfenced brokers.
     pub(crate) fn wait_for_brokers(&mut self, count: usize) -> Result<(), Error> {
-        let Some(Running {
+        let Some(RunningNode {
             observer, reports, ..
         }) = &mut self.running
         else {
@@ -195,7 +195,7 @@ impl Node {
 }
 
 #[cfg(feature = "services")]
-fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Error> {
+fn with_services(loaded: LoadedConfig, environment: Environment) -> Result<Launch, Error> {
     Launch::new(loaded, environment)
         .with_services()
         .map_err(|error| Error::Settings(error.to_string()))
@@ -203,7 +203,7 @@ fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Err
 
 /// Names the settings that have no effect in this build. They were never refused, so they stop no start.
 #[cfg(not(feature = "services"))]
-fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Error> {
+fn with_services(loaded: LoadedConfig, environment: Environment) -> Result<Launch, Error> {
     const OF_SERVICES: [&str; 6] = [
         "confluent.schema.registry.url",
         "klamm.balance.enable",

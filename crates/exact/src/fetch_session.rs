@@ -17,7 +17,7 @@ use super::batches::{self, Run};
 use super::error::Error;
 use super::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS};
 use super::plan::Removals;
-use super::progress::{Copied, Route};
+use super::progress::{AppendStats, Route};
 use super::window::{Backlog, Plan, Sample, Window};
 
 /// The log start offset of an append that deletes no records.
@@ -58,7 +58,7 @@ pub(super) enum Purpose {
 /// An encoded append to one partition.
 pub(super) struct Append {
     pub(super) bytes: Vec<u8>,
-    pub(super) copied: Copied,
+    pub(super) copied: AppendStats,
 }
 
 pub(super) struct FetchSession<'r> {
@@ -274,7 +274,7 @@ impl<'r> FetchSession<'r> {
                 action,
             }
             .encode(codec),
-            copied: run.map_or_else(Copied::default, |run| Copied {
+            copied: run.map_or_else(AppendStats::default, |run| AppendStats {
                 records: run.records,
                 bytes: run.bytes.len() as u64,
                 // Batches without timestamps have -1.

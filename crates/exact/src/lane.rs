@@ -31,7 +31,7 @@ use super::error::{Context, Error};
 use super::fetch_session::{Cursor, FetchSession, Purpose};
 use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
 use super::plan::Removals;
-use super::progress::{Copied, Route, Sighting};
+use super::progress::{AppendStats, Route, Sighting};
 use super::reader::Reader;
 use super::site::{PartitionView, Site};
 use super::spread::{Answer, ask};
@@ -145,7 +145,7 @@ struct Lane<'m> {
 #[derive(Default)]
 struct Appends<'r> {
     writes: Vec<(&'r PartitionView, Vec<u8>)>,
-    copied: Vec<(&'r Route, Copied)>,
+    copied: Vec<(&'r Route, AppendStats)>,
     bytes: usize,
     /// The bytes of a guess that are not appended.
     dropped_bytes: usize,
@@ -154,7 +154,7 @@ struct Appends<'r> {
 
 /// The appends of a round, which wait for their commit.
 struct InFlight<'m> {
-    requests: Vec<(SentWrites, Vec<(&'m Route, Copied)>)>,
+    requests: Vec<(SentWrites, Vec<(&'m Route, AppendStats)>)>,
     _budget: Option<SemaphorePermit<'m>>,
 }
 

@@ -21,7 +21,7 @@ pub(super) enum InSource<'a> {
 
 /// The last record of a key.
 #[derive(Clone, Copy)]
-struct Latest {
+struct LatestRecord {
     offset: i64,
     /// Whether it has a value, and only the copy has it.
     is_left_over: bool,
@@ -34,7 +34,7 @@ pub(super) struct Leftovers {
     /// By the hash of the key: the offset of a committed record that only the copy has, and that nothing has replaced.
     alive: HashMap<u64, i64>,
     /// By producer and hash of the key: the records of open transactions, which count once they are committed.
-    open: HashMap<i64, HashMap<u64, Latest>>,
+    open: HashMap<i64, HashMap<u64, LatestRecord>>,
     /// The offset at which there were too many keys to follow.
     given_up_at: Option<i64>,
 }
@@ -87,7 +87,7 @@ impl Leftovers {
         while let Some(record) = records.next_record()? {
             let is_shared =
                 matches!(shared, InSource::All) || shared_offsets.contains(&record.offset);
-            let latest = Latest {
+            let latest = LatestRecord {
                 offset: record.offset,
                 is_left_over: !is_shared && record.value.is_some(),
             };
@@ -115,7 +115,7 @@ impl Leftovers {
     }
 
     /// A transaction is committed after records of other producers, so the offsets decide which record is the last.
-    fn commit(&mut self, key: u64, latest: Latest) {
+    fn commit(&mut self, key: u64, latest: LatestRecord) {
         for records in self.open.values_mut() {
             if records
                 .get(&key)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_client::TopicPartition;
 
 use super::Mirror;
-use super::progress::{Copied, Route};
+use super::progress::{AppendStats, Route};
 
 /// Counts what a mirror copies.
 pub trait Meter: Send + Sync {
@@ -35,7 +35,7 @@ impl Mirror {
         }
     }
 
-    pub(super) fn count_fetched(&self, route: &Route, copied: Copied) {
+    pub(super) fn count_fetched(&self, route: &Route, copied: AppendStats) {
         if let Some(meter) = self.meter.get() {
             meter.fetched(
                 route.name(),
@@ -46,13 +46,13 @@ impl Mirror {
         }
     }
 
-    pub(super) fn count_committed(&self, route: &Route, copied: Copied) {
+    pub(super) fn count_committed(&self, route: &Route, copied: AppendStats) {
         if let Some(meter) = self.meter.get() {
             meter.committed(route.name(), copied.records, self.age_of_newest_ms(copied));
         }
     }
 
-    fn age_of_newest_ms(&self, copied: Copied) -> i64 {
+    fn age_of_newest_ms(&self, copied: AppendStats) -> i64 {
         copied
             .max_timestamp
             .map_or(0, |timestamp| self.now_ms() - timestamp)

@@ -24,14 +24,14 @@ use super::site::PartitionView;
 pub(super) type Ends = BTreeMap<TopicPartition, (PartitionView, i64)>;
 
 #[derive(Default)]
-struct Followed {
+struct FollowedGroup {
     source_coordinator: Option<i32>,
     target_coordinator: Option<i32>,
-    partitions: BTreeMap<TopicPartition, Seen>,
+    partitions: BTreeMap<TopicPartition, SourceOffset>,
 }
 
 /// An offset as the source last had it. It outlives the source, because its records may still be in flight.
-struct Seen {
+struct SourceOffset {
     /// The copy's topic id and mirror epoch before the offset was read.
     copy: (Uuid, i32),
     offset: GroupOffset,
@@ -75,7 +75,7 @@ impl Mirror {
 
     /// Lists the source's groups, and updates `groups` and the mirror's share groups. A broker's failure is
     /// returned only after the other brokers' lists are applied.
-    async fn find_groups(&self, groups: &mut BTreeMap<String, Followed>) -> Result<(), Error> {
+    async fn find_groups(&self, groups: &mut BTreeMap<String, FollowedGroup>) -> Result<(), Error> {
         let cluster = self
             .source
             .admin
@@ -117,7 +117,7 @@ impl Mirror {
     /// Reads all offsets with one request to each coordinator. One that fails is left out until the next listing.
     async fn read_offsets(
         &self,
-        groups: &mut BTreeMap<String, Followed>,
+        groups: &mut BTreeMap<String, FollowedGroup>,
         copies: &Ends,
     ) -> Result<(), Error> {
         let mut names: BTreeMap<i32, Vec<String>> = BTreeMap::new();
@@ -153,7 +153,10 @@ impl Mirror {
         outcome
     }
 
-    async fn apply_offsets(&self, groups: &mut BTreeMap<String, Followed>) -> Result<(), Error> {
+    async fn apply_offsets(
+        &self,
+        groups: &mut BTreeMap<String, FollowedGroup>,
+    ) -> Result<(), Error> {
         let ends = self.ends();
         let applying =
             stream::iter(groups).map(|(name, group)| self.apply_group(name, group, &ends));
@@ -166,7 +169,7 @@ impl Mirror {
     async fn apply_group(
         &self,
         name: &str,
-        group: &mut Followed,
+        group: &mut FollowedGroup,
         ends: &Ends,
     ) -> Result<(), Error> {
         let known = group
@@ -239,7 +242,7 @@ impl Mirror {
                 .remove(&group.name)
                 .ok_or_else(|| self.source.silent())?;
             // Without stable offsets the listed ones are copied, and the error is still returned for a retry.
-            let mut followed = Followed::default();
+            let mut followed = FollowedGroup::default();
             followed.see(stable.clone().unwrap_or(group.offsets), ends);
             self.apply_group(&group.name, &mut followed, ends)
                 .await
@@ -293,7 +296,7 @@ impl Mirror {
     }
 }
 
-impl Followed {
+impl FollowedGroup {
     /// Replaces the known offsets by those just read from the source, and marks the changed ones as fresh.
     fn see(&mut self, offsets: Offsets, copies: &Ends) {
         let mut before = std::mem::take(&mut self.partitions);
@@ -304,7 +307,7 @@ impl Followed {
             let copy = (view.topic_id, view.mirror_epoch);
             let seen = match before.remove(&partition).filter(|seen| seen.copy == copy) {
                 Some(seen) if seen.offset == offset => seen,
-                earlier => Seen {
+                earlier => SourceOffset {
                     copy,
                     offset,
                     is_fresh: earlier.is_some(),
@@ -316,7 +319,7 @@ impl Followed {
     }
 }
 
-impl Seen {
+impl SourceOffset {
     fn is_due(&self, view: &PartitionView, end_offset: i64) -> bool {
         let wanted = self.offset.offset.min(end_offset);
         self.copy == (view.topic_id, view.mirror_epoch)

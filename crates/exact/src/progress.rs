@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use klamm_client::unstable::Backoff;
 use klamm_client::{GroupOffset, TopicPartition};
-use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
+use klamm_metadata::mirror_progress::{GROUP_PREFIX, RecordedProgress, SILENCE_MS_MAX};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -39,7 +39,7 @@ impl Route {
 
 /// The contents of an append.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Copied {
+pub(super) struct AppendStats {
     pub(super) records: u64,
     pub(super) bytes: u64,
     pub(super) max_timestamp: Option<i64>,
@@ -70,7 +70,7 @@ impl Sighting {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Standing {
+pub(super) struct PartitionProgress {
     /// The committed end of the copy; `None` unless it was found to agree with the source.
     pub(super) end_offset: Option<i64>,
     pub(super) source_end_offset: Option<i64>,
@@ -86,7 +86,7 @@ pub(super) struct Standing {
 
 pub(super) struct Progress {
     flow: String,
-    partitions: Mutex<BTreeMap<TopicPartition, (Route, Standing)>>,
+    partitions: Mutex<BTreeMap<TopicPartition, (Route, PartitionProgress)>>,
     /// Failures of topics and of whole tasks, by their subject, and how often in a row.
     problems: Mutex<BTreeMap<String, (String, u32)>>,
 }
@@ -109,7 +109,7 @@ impl Progress {
                 Some((known, standing)) if known == *route => standing,
                 Some((
                     known,
-                    Standing {
+                    PartitionProgress {
                         end_offset,
                         source_end_offset,
                         seen,
@@ -119,35 +119,35 @@ impl Progress {
                     // The known ends survive a change of leaders. They do not hold for a new topic, or after a
                     // change of the copy's role, which raises its mirror epoch and may come with a truncation.
                     let log = |route: &Route| (route.copy.topic_id, route.copy.mirror_epoch);
-                    let kept = Standing {
+                    let kept = PartitionProgress {
                         end_offset,
                         source_end_offset,
                         seen,
-                        ..Standing::default()
+                        ..PartitionProgress::default()
                     };
                     if log(&known) == log(route) {
                         kept
                     } else {
-                        Standing::default()
+                        PartitionProgress::default()
                     }
                 }
-                None => Standing::default(),
+                None => PartitionProgress::default(),
             };
             partitions.insert(route.name().clone(), (route.clone(), standing));
         }
     }
 
-    pub(super) fn all(&self) -> Vec<(Route, Standing)> {
+    pub(super) fn all(&self) -> Vec<(Route, PartitionProgress)> {
         self.partitions.lock().values().cloned().collect()
     }
 
-    pub(super) fn of(&self, name: &TopicPartition) -> Option<(Route, Standing)> {
+    pub(super) fn of(&self, name: &TopicPartition) -> Option<(Route, PartitionProgress)> {
         self.partitions.lock().get(name).cloned()
     }
 
     /// Returns the partitions that may be tried now, and when the next one may.
     pub(super) fn due<'r>(&self, routes: &'r [Route]) -> (Vec<&'r Route>, Option<Instant>) {
-        let is_due = |standing: &mut Standing| {
+        let is_due = |standing: &mut PartitionProgress| {
             !standing.is_diverged && standing.retry_at.is_none_or(|at| at <= Instant::now())
         };
         (
@@ -227,7 +227,7 @@ impl Progress {
 
     /// Pauses a partition. Returns false for one that is stopped anyway.
     pub(super) fn failed(&self, route: &Route, error: &Error) -> bool {
-        let pause = |standing: &mut Standing| {
+        let pause = |standing: &mut PartitionProgress| {
             if standing.is_diverged {
                 return false;
             }
@@ -297,7 +297,7 @@ impl Progress {
     }
 
     /// `None` for the route of a lane that is about to end.
-    fn with<T>(&self, route: &Route, act: impl FnOnce(&mut Standing) -> T) -> Option<T> {
+    fn with<T>(&self, route: &Route, act: impl FnOnce(&mut PartitionProgress) -> T) -> Option<T> {
         let mut partitions = self.partitions.lock();
         partitions
             .get_mut(route.name())
@@ -307,7 +307,7 @@ impl Progress {
 }
 
 /// Returns the time that holds for all partitions without a problem. If there are none, it is the latest of the others.
-fn shared_time(all: &[(Route, Standing)]) -> Option<i64> {
+fn shared_time(all: &[(Route, PartitionProgress)]) -> Option<i64> {
     let known = || {
         all.iter()
             .map(|(_, standing)| standing)
@@ -425,7 +425,7 @@ impl Mirror {
 
     pub(super) async fn recorded_progress(
         &self,
-    ) -> Result<BTreeMap<TopicPartition, Recorded>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, RecordedProgress>, Error> {
         let group = self.progress_group();
         let offsets = self
             .target
@@ -433,7 +433,7 @@ impl Mirror {
             .await?;
         Ok(offsets
             .into_iter()
-            .filter_map(|(name, offset)| Some((name, Recorded::parse(&offset.metadata)?)))
+            .filter_map(|(name, offset)| Some((name, RecordedProgress::parse(&offset.metadata)?)))
             .collect())
     }
 

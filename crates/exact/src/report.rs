@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use futures_util::future::LocalBoxFuture;
 use klamm_client::TopicPartition;
-use klamm_metadata::mirror_progress::{Recorded, SILENCE_MS_MAX};
+use klamm_metadata::mirror_progress::{RecordedProgress, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 
 use super::Mirror;
@@ -92,7 +92,7 @@ struct Readings {
     copy_ends: Answers<i64>,
     source_starts: Answers<i64>,
     source_ends: Answers<i64>,
-    recorded: BTreeMap<TopicPartition, Recorded>,
+    recorded: BTreeMap<TopicPartition, RecordedProgress>,
 }
 
 impl Mirror {

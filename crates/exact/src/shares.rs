@@ -21,7 +21,7 @@ use super::offsets::Ends;
 use super::site::{PartitionView, Site};
 
 /// A group's states as the source last had them.
-type Seen = BTreeMap<TopicPartition, Carried>;
+type SourceStates = BTreeMap<TopicPartition, Carried>;
 
 /// How a group's state in a copy differs from that in its source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl Mirror {
 
     async fn follow_once(
         &self,
-        seen: &mut BTreeMap<String, Seen>,
+        seen: &mut BTreeMap<String, SourceStates>,
         ends: &Ends,
     ) -> Result<(), Error> {
         let names = self.share_groups.lock().clone();
@@ -137,7 +137,7 @@ impl Mirror {
         for group in groups {
             if group.is_share_group && self.flow.groups.allows(&group.name) {
                 outcome = outcome.and(
-                    self.copy_share_group(&group.name, &mut Seen::new(), ends)
+                    self.copy_share_group(&group.name, &mut SourceStates::new(), ends)
                         .await,
                 );
             }
@@ -150,7 +150,7 @@ impl Mirror {
     async fn copy_share_group(
         &self,
         group: &str,
-        seen: &mut Seen,
+        seen: &mut SourceStates,
         ends: &Ends,
     ) -> Result<(), Error> {
         let is_copied = |partition: &TopicPartition| ends.contains_key(partition);

@@ -63,7 +63,7 @@ pub struct Comparison {
 
 /// The settings by which a copy may lack records of its source.
 #[derive(Clone, Copy)]
-struct Cleaning {
+struct CleanupSettings {
     is_compacted: bool,
     /// Whether only the mirror writes to the copy.
     is_mirrored: bool,
@@ -150,7 +150,7 @@ impl Mirror {
         &self,
         surveys: &Surveys,
         comparison: &mut Comparison,
-    ) -> Result<Vec<(PartitionView, PartitionView, Cleaning)>, Error> {
+    ) -> Result<Vec<(PartitionView, PartitionView, CleanupSettings)>, Error> {
         let differences = &mut comparison.differences;
         differences.extend(
             surveys
@@ -203,7 +203,7 @@ impl Mirror {
                 }
             }
 
-            let cleaning = Cleaning {
+            let cleaning = CleanupSettings {
                 is_compacted: pair.source.is_compacted(),
                 is_mirrored: pair.copy.role().is_some_and(MirrorRole::is_mirrored),
                 expired_until_ms: expired_until_ms(copy, self.now_ms()),
@@ -223,7 +223,7 @@ impl Mirror {
         &self,
         source: &PartitionView,
         copy: &PartitionView,
-        cleaning: Cleaning,
+        cleaning: CleanupSettings,
         last: Option<i64>,
     ) -> Result<(Comparison, i64), Error> {
         let leader = self.source.leader_of(source).await?;
@@ -302,9 +302,9 @@ impl Mirror {
                 .step(&their, ours.peek().await?.as_ref())
                 .context("a compared batch is damaged")?
             {
-                Next::Source => theirs.advance(),
-                Next::Copy => ours.advance(),
-                Next::Both => {
+                FinishedSides::Source => theirs.advance(),
+                FinishedSides::Copy => ours.advance(),
+                FinishedSides::Both => {
                     theirs.advance();
                     ours.advance();
                 }
@@ -444,7 +444,7 @@ fn expired_until_ms(configs: &Configs, now_ms: i64) -> i64 {
 
 /// The comparison of one partition, batch by batch.
 struct Walk {
-    cleaning: Cleaning,
+    cleaning: CleanupSettings,
     copy_start: i64,
     /// The producers whose transactions have records and no marker so far.
     open: BTreeSet<i64>,
@@ -454,14 +454,14 @@ struct Walk {
 
 /// The sides whose batch is done.
 #[derive(Debug, PartialEq)]
-enum Next {
+enum FinishedSides {
     Source,
     Copy,
     Both,
 }
 
 impl Walk {
-    fn new(cleaning: Cleaning, copy_start: i64) -> Self {
+    fn new(cleaning: CleanupSettings, copy_start: i64) -> Self {
         Self {
             cleaning,
             copy_start,
@@ -476,7 +476,7 @@ impl Walk {
         &mut self,
         their: &AnyBatch<'_>,
         our: Option<&AnyBatch<'_>>,
-    ) -> Result<Next, klamm_records::RecordError> {
+    ) -> Result<FinishedSides, klamm_records::RecordError> {
         let header = if let AnyBatch::V2(batch) = their {
             Some(*batch.header())
         } else {
@@ -487,7 +487,7 @@ impl Walk {
         if records(their) == 0
             && !marker.is_some_and(|marker| self.open.contains(&marker.producer_id))
         {
-            return Ok(Next::Source);
+            return Ok(FinishedSides::Source);
         }
 
         let offset = their.last_offset();
@@ -501,7 +501,7 @@ impl Walk {
                     our.last_offset()
                 ));
             }
-            return Ok(Next::Copy);
+            return Ok(FinishedSides::Copy);
         }
 
         // The source's batch is consumed from here on, so its transaction is noted only now.
@@ -518,13 +518,13 @@ impl Walk {
                 self.leftovers.take(our, InSource::All)?;
                 self.result.records += records(their);
                 self.result.bytes += their.bytes().len() as u64;
-                return Ok(Next::Both);
+                return Ok(FinishedSides::Both);
             }
             // Compaction may have left different records of one batch. `are_same` is `None` if they share none.
             Some(our) if self.cleaning.is_compacted && are_same(our, their)? != Some(false) => {
                 self.leftovers.take(our, InSource::Those(their))?;
                 self.result.cleaned_batches += 1;
-                return Ok(Next::Both);
+                return Ok(FinishedSides::Both);
             }
             Some(_) => Some(format!("the batches that end at offset {offset} differ")),
             // The copy's retention has deleted the batch.
@@ -543,7 +543,7 @@ impl Walk {
         };
         self.result.cleaned_batches += u64::from(difference.is_none());
         self.result.differences.extend(difference);
-        Ok(Next::Source)
+        Ok(FinishedSides::Source)
     }
 }
 
@@ -615,7 +615,7 @@ mod tests {
         ];
         for (source, copy, is_compacted, expected) in table {
             let (cleaning, copy_start) = (
-                Cleaning {
+                CleanupSettings {
                     is_compacted,
                     is_mirrored: true,
                     expired_until_ms: 0,
@@ -630,8 +630,8 @@ mod tests {
                     .step(&AnyBatch::parse(&theirs[at.0]).unwrap(), our.as_ref())
                     .unwrap();
                 at = (
-                    at.0 + usize::from(next != Next::Copy),
-                    at.1 + usize::from(next != Next::Source),
+                    at.0 + usize::from(next != FinishedSides::Copy),
+                    at.1 + usize::from(next != FinishedSides::Source),
                 );
             }
             let found = walk.result.differences.concat();

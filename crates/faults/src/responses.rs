@@ -7,7 +7,7 @@ use klamm_broker::faults::{ClientRequest, Verdict};
 use klamm_protocol::messages::*;
 use klamm_protocol::{ApiKey, Encode, ErrorCode, Records, Uuid, Writer, frame};
 
-use crate::topics::{Wanted, body};
+use crate::topics::{TargetTopic, body};
 
 const MESSAGE: &str = "a test has injected this error";
 /// From this version on, FindCoordinator has a list of keys.
@@ -24,7 +24,7 @@ type Failure = fn(&ClientRequest<'_>, &Errors<'_>) -> Option<Verdict>;
 struct Errors<'e> {
     code: ErrorCode,
     /// The topic that gets `code`; `None` for all.
-    topic: Option<Wanted<'e>>,
+    topic: Option<TargetTopic<'e>>,
     /// Clients put several topics into one request. The others get this error, which clients retry by themselves.
     of_others: ErrorCode,
 }
@@ -51,7 +51,7 @@ pub(crate) fn fail(
 ) -> Option<Verdict> {
     let errors = Errors {
         code,
-        topic: topic.map(|name| Wanted::new(name, request)),
+        topic: topic.map(|name| TargetTopic::new(name, request)),
         of_others: match request.api {
             ApiKey::Metadata => ErrorCode::LEADER_NOT_AVAILABLE,
             _ => ErrorCode::NOT_LEADER_OR_FOLLOWER,

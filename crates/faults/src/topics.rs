@@ -9,13 +9,13 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ApiKey, Decode, Uuid};
 
 /// The topic that a fault names.
-pub(crate) struct Wanted<'w> {
+pub(crate) struct TargetTopic<'w> {
     name: &'w str,
     /// `None` while the topic does not exist.
     id: Option<Uuid>,
 }
 
-impl<'w> Wanted<'w> {
+impl<'w> TargetTopic<'w> {
     pub(crate) fn new(name: &'w str, request: &ClientRequest<'_>) -> Self {
         let id = request.image.topics.by_name(name).map(|topic| topic.id);
         Self { name, id }
@@ -27,7 +27,7 @@ impl<'w> Wanted<'w> {
 }
 
 /// Returns whether a request names the topic, or `None` if its body cannot be read.
-type Search = fn(&ClientRequest<'_>, &Wanted<'_>) -> Option<bool>;
+type Search = fn(&ClientRequest<'_>, &TargetTopic<'_>) -> Option<bool>;
 
 /// Whether [`is_named`] knows the topics of this kind of request.
 pub(crate) fn are_named_by(api: ApiKey) -> bool {
@@ -35,7 +35,7 @@ pub(crate) fn are_named_by(api: ApiKey) -> bool {
 }
 
 pub(crate) fn is_named(name: &str, request: &ClientRequest<'_>) -> bool {
-    let wanted = Wanted::new(name, request);
+    let wanted = TargetTopic::new(name, request);
     let found = search_of(request.api).and_then(|search| search(request, &wanted));
     found == Some(true)
 }
@@ -87,13 +87,13 @@ fn search_of(api: ApiKey) -> Option<Search> {
     Some(search)
 }
 
-fn in_metadata(request: &ClientRequest<'_>, wanted: &Wanted<'_>) -> Option<bool> {
+fn in_metadata(request: &ClientRequest<'_>, wanted: &TargetTopic<'_>) -> Option<bool> {
     let request: MetadataRequest<'_> = body(request)?;
     let mut topics = request.topics.iter().flatten();
     Some(topics.any(|topic| wanted.is(topic.name.as_deref().unwrap_or_default(), topic.topic_id)))
 }
 
-fn in_offset_fetch(request: &ClientRequest<'_>, wanted: &Wanted<'_>) -> Option<bool> {
+fn in_offset_fetch(request: &ClientRequest<'_>, wanted: &TargetTopic<'_>) -> Option<bool> {
     let request: OffsetFetchRequest<'_> = body(request)?;
     let mut of_one_group = request.topics.iter().flatten();
     let mut of_groups = request
@@ -106,7 +106,7 @@ fn in_offset_fetch(request: &ClientRequest<'_>, wanted: &Wanted<'_>) -> Option<b
     )
 }
 
-fn in_delete_topics(request: &ClientRequest<'_>, wanted: &Wanted<'_>) -> Option<bool> {
+fn in_delete_topics(request: &ClientRequest<'_>, wanted: &TargetTopic<'_>) -> Option<bool> {
     let request: DeleteTopicsRequest<'_> = body(request)?;
     let mut topics = request.topics.iter();
     Some(
@@ -116,7 +116,7 @@ fn in_delete_topics(request: &ClientRequest<'_>, wanted: &Wanted<'_>) -> Option<
     )
 }
 
-fn in_share_acknowledge(request: &ClientRequest<'_>, wanted: &Wanted<'_>) -> Option<bool> {
+fn in_share_acknowledge(request: &ClientRequest<'_>, wanted: &TargetTopic<'_>) -> Option<bool> {
     let request: ShareAcknowledgeRequest<'_> = body(request)?;
     let mut topics = request.topics.iter();
     Some(topics.any(|topic| wanted.id == Some(topic.topic_id)))

@@ -14,7 +14,7 @@ pub struct Budget {
     what: &'static str,
     all_max: usize,
     of_user_max: usize,
-    held: Arc<Mutex<Held>>,
+    held: Arc<Mutex<HeldShares>>,
 }
 
 /// One share of a [`Budget`], which is free again when this is dropped.
@@ -47,7 +47,7 @@ pub enum Spent {
 }
 
 #[derive(Default)]
-struct Held {
+struct HeldShares {
     all: usize,
     /// Has no entry of zero, so it is never larger than the budget.
     by_user: HashMap<String, usize>,
@@ -104,7 +104,7 @@ impl Budget {
         })
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, HeldShares> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -191,7 +191,7 @@ fn what_recovery_cut_off_does_not_come_back() {
 
 /// What a run was promised before the machine went down.
 #[derive(Default)]
-struct Promised {
+struct DurabilityPromises {
     /// Values in the order of their appends, acknowledged or not.
     attempted: Vec<String>,
     /// How many of them were acknowledged.
@@ -201,8 +201,8 @@ struct Promised {
 }
 
 /// Appends, with a flush now and then, until the machine goes down.
-fn run_until_down(disk: &SimulatedDisk, seed: u64) -> Promised {
-    let mut promised = Promised::default();
+fn run_until_down(disk: &SimulatedDisk, seed: u64) -> DurabilityPromises {
+    let mut promised = DurabilityPromises::default();
     let Ok((log, _)) = Log::open(Arc::new(disk.clone()), OpenFiles::new(3), small(DIR)) else {
         return promised;
     };
@@ -227,7 +227,12 @@ fn run_until_down(disk: &SimulatedDisk, seed: u64) -> Promised {
     promised
 }
 
-fn check_recovered(disk: &SimulatedDisk, promised: &Promised, at_least: usize, context: &str) {
+fn check_recovered(
+    disk: &SimulatedDisk,
+    promised: &DurabilityPromises,
+    at_least: usize,
+    context: &str,
+) {
     let recovery = LogOpening {
         was_clean: false,
         recovery_point: promised.flushed as i64,

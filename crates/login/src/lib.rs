@@ -17,7 +17,7 @@ mod token_request;
 
 use std::sync::Arc;
 
-use klamm_net::peer::{Authenticator, Begun, Exchange, LinkSecurity, LoginError};
+use klamm_net::peer::{Authenticator, Exchange, LinkSecurity, LoginError, StartedExchange};
 use klamm_net::tls::TlsConnector;
 use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::jaas::{self, LoginModule};
@@ -119,14 +119,14 @@ fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, 
     })
 }
 
-fn begin(login: &Login, nonce: &str) -> Begun {
+fn begin(login: &Login, nonce: &str) -> StartedExchange {
     let (client, first) = login.start(nonce);
-    (Box::new(Running(client)), first)
+    (Box::new(RunningClient(client)), first)
 }
 
-struct Running(Client);
+struct RunningClient(Client);
 
-impl Exchange for Running {
+impl Exchange for RunningClient {
     fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         self.0
             .respond(challenge)

@@ -1,14 +1,14 @@
 //! PLAIN and SCRAM: a user and a password from the login module, or from librdkafka's `sasl.username` and
 //! `sasl.password`.
 
-use klamm_net::peer::{Authenticator, Begun, LoginError};
+use klamm_net::peer::{Authenticator, LoginError, StartedExchange};
 use klamm_net::{BoxFuture, SecuritySettings, SettingError};
 use klamm_security::jaas::LoginModule;
 use klamm_security::sasl::scram::{Hash, KeyCache};
 use klamm_security::sasl::{Client, Login};
 use ring::rand::{SystemRandom, generate};
 
-use crate::{JAAS, Running};
+use crate::{JAAS, RunningClient};
 
 pub(crate) struct Password {
     login: Login,
@@ -59,7 +59,7 @@ impl Authenticator for Password {
         self.login.mechanism().name()
     }
 
-    fn begin<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>> {
+    fn begin<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Result<StartedExchange, LoginError>> {
         Box::pin(async {
             let random = generate::<[u8; 16]>(&SystemRandom::new());
             let random = random.map_err(|_| {
@@ -71,7 +71,7 @@ impl Authenticator for Password {
             if let Client::Scram(scram) = &mut client {
                 scram.share_keys(&self.keys);
             }
-            let begun: Begun = (Box::new(Running(client)), first);
+            let begun: StartedExchange = (Box::new(RunningClient(client)), first);
             Ok(begun)
         })
     }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use klamm_net::peer::{Authenticator, Begun, LoginError};
+use klamm_net::peer::{Authenticator, LoginError, StartedExchange};
 use klamm_net::{BoxFuture, HeldToken, SecuritySettings, SettingError};
 use klamm_security::jaas::LoginModule;
 use klamm_security::sasl::oauthbearer::unsecured::UnsecuredLogin;
@@ -102,7 +102,7 @@ impl Authenticator for Tokens {
         Mechanism::OauthBearer.name()
     }
 
-    fn begin<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>> {
+    fn begin<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Result<StartedExchange, LoginError>> {
         Box::pin(async {
             let token = match &self.source {
                 Source::Grant(grant) => grant.token().await?,

@@ -14,10 +14,10 @@ pub const DRAINING: &str = "klamm.balance.draining.brokers";
 pub const MAINTENANCE: &str = "klamm.balance.maintenance.brokers";
 
 /// The brokers of a list, each with its throttle in bytes per second if it has one.
-pub type Listed = BTreeMap<i32, Option<u64>>;
+pub type BrokerList = BTreeMap<i32, Option<u64>>;
 
 /// Reads the entries of a list. One that names no broker is left out.
-pub fn parse<'e>(entries: impl IntoIterator<Item = &'e str>) -> Listed {
+pub fn parse<'e>(entries: impl IntoIterator<Item = &'e str>) -> BrokerList {
     let read = |entry: &str| {
         let mut parts = entry.trim().split(':');
         Some((

@@ -10,7 +10,7 @@ pub const SILENCE_MS_MAX: i64 = 15_000;
 
 /// The metadata of a partition's offset: these fields, with a blank between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recorded {
+pub struct RecordedProgress {
     /// When the source last answered.
     pub seen_ms: i64,
     /// The end of the source's log at that time.
@@ -19,7 +19,7 @@ pub struct Recorded {
     pub problem: Option<String>,
 }
 
-impl Recorded {
+impl RecordedProgress {
     /// Returns `None` for metadata that no mirror has written.
     pub fn parse(metadata: &str) -> Option<Self> {
         let mut fields = metadata.splitn(3, ' ');

@@ -77,10 +77,10 @@ pub trait Listener: Send {
 pub struct Accepted {
     /// The peer's address.
     pub peer: SocketAddr,
-    stream: Unattached,
+    stream: UnattachedStream,
 }
 
-enum Unattached {
+enum UnattachedStream {
     Tcp(Arc<std::net::TcpStream>),
     Other(Stream, Option<Cutter>),
 }
@@ -90,7 +90,7 @@ impl Accepted {
     pub fn new(peer: SocketAddr, stream: Stream) -> Self {
         Self {
             peer,
-            stream: Unattached::Other(stream, None),
+            stream: UnattachedStream::Other(stream, None),
         }
     }
 
@@ -98,15 +98,15 @@ impl Accepted {
     pub fn with_cutter(peer: SocketAddr, stream: Stream, cutter: Cutter) -> Self {
         Self {
             peer,
-            stream: Unattached::Other(stream, Some(cutter)),
+            stream: UnattachedStream::Other(stream, Some(cutter)),
         }
     }
 
     /// Returns a cutter. That of a kernel socket works until [`Accepted::attach`].
     pub fn cutter(&self) -> Option<Cutter> {
         match &self.stream {
-            Unattached::Tcp(socket) => Some(Cutter::of_socket(Arc::downgrade(socket))),
-            Unattached::Other(_, cutter) => cutter.clone(),
+            UnattachedStream::Tcp(socket) => Some(Cutter::of_socket(Arc::downgrade(socket))),
+            UnattachedStream::Other(_, cutter) => cutter.clone(),
         }
     }
 
@@ -116,12 +116,12 @@ impl Accepted {
     /// Those of the runtime's poller, or of setting the buffer sizes.
     pub fn attach(self, buffers: SocketBuffers) -> io::Result<Stream> {
         match self.stream {
-            Unattached::Tcp(socket) => {
+            UnattachedStream::Tcp(socket) => {
                 buffers.apply(&socket)?;
                 let socket = Arc::try_unwrap(socket).or_else(|being_cut| being_cut.try_clone())?;
                 Ok(Stream::Tcp(Arc::new(TcpStream::from_std(socket)?)))
             }
-            Unattached::Other(stream, _) => Ok(stream),
+            UnattachedStream::Other(stream, _) => Ok(stream),
         }
     }
 }
@@ -266,7 +266,7 @@ impl Listener for TcpListener {
             socket.set_nodelay(true)?;
             Ok(Accepted {
                 peer,
-                stream: Unattached::Tcp(Arc::new(socket.into_std()?)),
+                stream: UnattachedStream::Tcp(Arc::new(socket.into_std()?)),
             })
         })
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use klamm_broker::environment::Environment;
 use klamm_broker::{Server, StartProgress};
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_log::remote::RemoteStore;
 
 use crate::error::Error;
@@ -21,7 +21,7 @@ type WhenServing = Box<dyn FnOnce(&Server) + Send>;
 
 /// A node that has not started yet.
 pub struct Launch {
-    loaded: Loaded,
+    loaded: LoadedConfig,
     environment: Environment,
     store: Option<Arc<dyn RemoteStore>>,
     progress: Arc<StartProgress>,
@@ -39,7 +39,7 @@ pub struct Node {
 
 impl Launch {
     /// Prepares a node that runs only the roles in `process.roles`.
-    pub fn new(loaded: Loaded, environment: Environment) -> Self {
+    pub fn new(loaded: LoadedConfig, environment: Environment) -> Self {
         Self {
             loaded,
             environment,

@@ -1,7 +1,7 @@
 //! Mirrors as one cluster knows them, without their file and without the other cluster.
 //!
 //! An exact mirror copies topics with the same offsets. It records its progress on the target, as the committed offsets
-//! of one group for each source. The metadata of each offset is a `Recorded`, with the source's end offset.
+//! of one group for each source. The metadata of each offset is a `RecordedProgress`, with the source's end offset.
 //!
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
-use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
+use klamm_metadata::mirror_progress::{GROUP_PREFIX, RecordedProgress, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::MirrorRole;
 
 use crate::Operation;
@@ -92,7 +92,7 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
                 .await;
             for (name, committed) in offsets.unwrap_or_default() {
                 // An offset that no mirror has committed has other metadata.
-                let Some(recorded) = Recorded::parse(&committed.metadata) else {
+                let Some(recorded) = RecordedProgress::parse(&committed.metadata) else {
                     continue;
                 };
                 // Only partitions that have changed are recorded, so the newest time stands for all.

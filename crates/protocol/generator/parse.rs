@@ -22,7 +22,7 @@ fn message(block: &str) -> Result<Message, String> {
     };
     let mut body = Body {
         structs: vec![top],
-        open: vec![Open { depth: 1, index: 0 }],
+        open: vec![OpenStruct { depth: 1, index: 0 }],
         last_field: None,
     };
     for line in lines {
@@ -82,7 +82,7 @@ fn kind(word: &str) -> Result<Kind, String> {
 }
 
 /// A structure whose fields may still follow, at this depth.
-struct Open {
+struct OpenStruct {
     depth: usize,
     index: usize,
 }
@@ -90,7 +90,7 @@ struct Open {
 /// The structures of a block while its lines are read.
 struct Body {
     structs: Vec<Struct>,
-    open: Vec<Open>,
+    open: Vec<OpenStruct>,
     last_field: Option<(usize, Type, Versions)>,
 }
 
@@ -151,7 +151,7 @@ impl Body {
             versions,
             fields: Vec::new(),
         });
-        self.open.push(Open {
+        self.open.push(OpenStruct {
             depth,
             index: self.structs.len() - 1,
         });

@@ -355,9 +355,9 @@ mod tests {
     }
 
     /// Offset, timestamp and key of a record.
-    type Seen = (i64, i64, Option<Vec<u8>>);
+    type RecordSummary = (i64, i64, Option<Vec<u8>>);
 
-    fn read(bytes: &[u8]) -> Result<Vec<Seen>, RecordError> {
+    fn read(bytes: &[u8]) -> Result<Vec<RecordSummary>, RecordError> {
         let mut out = Vec::new();
         for batch in any_batches(bytes) {
             let batch = batch.unwrap();

@@ -66,9 +66,9 @@ fn refusal(bytes: &[u8], rules: &ProduceRules) -> ProduceError {
 }
 
 /// Offset, timestamp, key and value of every record.
-type Seen = Vec<(i64, i64, Option<Vec<u8>>, Option<Vec<u8>>)>;
+type RecordSummaries = Vec<(i64, i64, Option<Vec<u8>>, Option<Vec<u8>>)>;
 
-fn seen(bytes: &[u8]) -> Seen {
+fn seen(bytes: &[u8]) -> RecordSummaries {
     let batch = Batch::parse(bytes).unwrap();
     batch.check_crc().unwrap();
     let body = batch.decompress(DecompressLimits::default()).unwrap();
@@ -206,7 +206,7 @@ fn another_codec_where_records_cannot_be_kept_as_they_are() {
         };
         let accepted = validate_produce(&gaps, &rules).unwrap();
         assert_eq!(accepted.header().base_timestamp, NOW_MS, "{source}");
-        let expected: Seen = vec![
+        let expected: RecordSummaries = vec![
             (0, NOW_MS, None, Some(b"x".to_vec())),
             (1, NOW_MS + 1, None, Some(b"y".to_vec())),
         ];

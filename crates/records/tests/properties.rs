@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 /// A record that owns its bytes.
 #[derive(Debug, Clone, PartialEq)]
-struct Owned {
+struct OwnedRecord {
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
@@ -23,7 +23,7 @@ fn bytes(len_max: usize) -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn record() -> impl Strategy<Value = Owned> {
+fn record() -> impl Strategy<Value = OwnedRecord> {
     let headers = vec(
         (
             vec(any::<u8>(), 0..10),
@@ -37,7 +37,7 @@ fn record() -> impl Strategy<Value = Owned> {
         proptest::option::of(bytes(3000)),
         headers,
     );
-    fields.prop_map(|(timestamp, key, value, headers)| Owned {
+    fields.prop_map(|(timestamp, key, value, headers)| OwnedRecord {
         timestamp,
         key,
         value,
@@ -49,7 +49,7 @@ fn codec() -> impl Strategy<Value = Compression> {
     proptest::sample::select(Compression::ALL.to_vec())
 }
 
-fn build(records: &[Owned], codec: Compression) -> Vec<u8> {
+fn build(records: &[OwnedRecord], codec: Compression) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).codec(codec);
     for record in records {
         let headers: Vec<Header<'_>> = record
@@ -70,13 +70,13 @@ fn build(records: &[Owned], codec: Compression) -> Vec<u8> {
     builder.build()
 }
 
-fn read(bytes: &[u8]) -> Vec<Owned> {
+fn read(bytes: &[u8]) -> Vec<OwnedRecord> {
     let batch = Batch::parse(bytes).unwrap();
     let mut records = batch.records(DecompressLimits::default()).unwrap();
     let mut out = Vec::new();
     while let Some(record) = records.next_record().unwrap() {
         assert_eq!(record.offset, out.len() as i64);
-        out.push(Owned {
+        out.push(OwnedRecord {
             timestamp: record.timestamp,
             key: record.key.map(<[u8]>::to_vec),
             value: record.value.map(<[u8]>::to_vec),
@@ -150,7 +150,7 @@ proptest! {
             limits: DecompressLimits::default(),
             ..rules()
         };
-        let in_range = |record: &Owned| record.timestamp > -1 << 62;
+        let in_range = |record: &OwnedRecord| record.timestamp > -1 << 62;
         prop_assume!(records.iter().all(in_range));
         let accepted = validate_produce(&bytes, &rules).unwrap();
         prop_assert_eq!(accepted.is_rebuilt(), source != target);

@@ -2,7 +2,8 @@
 //! items of `klamm-serdes`. They may change in any release.
 
 pub use klamm_callers::{
-    Audit, Caller, Callers, Deed, NoCaller, PASSWORD_MECHANISMS, Remembered, challenge, host_of,
+    Audit, Caller, Callers, Deed, NoCaller, PASSWORD_MECHANISMS, PermissionCache, challenge,
+    host_of,
 };
 pub use klamm_serdes::unstable::*;
 

@@ -45,7 +45,7 @@ pub struct PartitionKey {
 
 /// A fetch request's parameters for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wanted {
+pub struct FetchParams {
     /// The first offset wanted.
     pub fetch_offset: i64,
     /// The most bytes wanted.
@@ -64,7 +64,7 @@ pub struct Wanted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CachedPartition {
     /// The partition's fetch parameters.
-    pub wanted: Wanted,
+    pub wanted: FetchParams,
     answered_high_watermark: i64,
     answered_log_start_offset: i64,
 }
@@ -80,7 +80,7 @@ pub struct SessionRequest {
     /// True when topics are named by id.
     pub by_id: bool,
     /// The partitions named, in the request's order.
-    pub partitions: Vec<(PartitionKey, Wanted)>,
+    pub partitions: Vec<(PartitionKey, FetchParams)>,
     /// The partitions that leave the session.
     pub forgotten: Vec<PartitionKey>,
 }
@@ -100,7 +100,7 @@ impl SessionRequest {
     }
 
     fn is_within_limits(&self, session_len: usize, partitions_max: usize) -> bool {
-        let has_long_name = |(key, _): &(PartitionKey, Wanted)| match &key.topic {
+        let has_long_name = |(key, _): &(PartitionKey, FetchParams)| match &key.topic {
             TopicKey::Name(name) => name.len() > NAME_BYTES_MAX,
             TopicKey::Id(_) => false,
         };
@@ -126,7 +126,7 @@ pub struct PartitionAnswer {
 
 impl PartitionAnswer {
     /// Whether the requester has all committed records, and the answer asks nothing of it.
-    pub fn is_idle(&self, wanted: &Wanted) -> bool {
+    pub fn is_idle(&self, wanted: &FetchParams) -> bool {
         self.high_watermark == wanted.fetch_offset
             && !(self.has_records || self.must_send || self.is_error)
     }
@@ -138,7 +138,7 @@ pub struct FetchPlan {
     kind: PlanKind,
     session_len: usize,
     /// The partitions to serve, in order.
-    pub partitions: Vec<(PartitionKey, Wanted)>,
+    pub partitions: Vec<(PartitionKey, FetchParams)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -278,14 +278,14 @@ impl FetchSession {
     }
 
     /// Changes what is wanted of a partition that is in the session, without a new plan.
-    pub fn set_wanted(&mut self, key: &PartitionKey, wanted: Wanted) {
+    pub fn set_wanted(&mut self, key: &PartitionKey, wanted: FetchParams) {
         if let Some(&index) = self.indexes.get(key) {
             self.members[index].cached.wanted = wanted;
         }
     }
 
     /// Leaves a partition out of the plans, unless a later request has changed it.
-    pub fn park(&mut self, key: &PartitionKey, wanted: &Wanted) {
+    pub fn park(&mut self, key: &PartitionKey, wanted: &FetchParams) {
         if let Some(&index) = self.indexes.get(key)
             && self.members[index].cached.wanted == *wanted
         {
@@ -294,7 +294,7 @@ impl FetchSession {
     }
 
     /// Includes a partition in the plans again. `None` if it was not parked.
-    pub fn unpark(&mut self, key: &PartitionKey) -> Option<Wanted> {
+    pub fn unpark(&mut self, key: &PartitionKey) -> Option<FetchParams> {
         let index = *self.indexes.get(key)?;
         if self.members[index].position.is_some() {
             return None;
@@ -305,7 +305,7 @@ impl FetchSession {
     }
 
     /// Closes the gaps in the order of service, and returns its partitions.
-    fn plan(&mut self) -> Vec<(PartitionKey, Wanted)> {
+    fn plan(&mut self) -> Vec<(PartitionKey, FetchParams)> {
         self.order.retain(Option::is_some);
 
         // Most waits end with one parked partition that joins the plan.
@@ -334,7 +334,7 @@ impl FetchSession {
         }
     }
 
-    fn upsert(&mut self, key: PartitionKey, wanted: Wanted) {
+    fn upsert(&mut self, key: PartitionKey, wanted: FetchParams) {
         if let Some(&index) = self.indexes.get(&key) {
             self.members[index].cached.wanted = wanted;
             if self.members[index].position.is_none() {
@@ -413,8 +413,8 @@ mod tests {
         }
     }
 
-    fn wanted(fetch_offset: i64) -> Wanted {
-        Wanted {
+    fn wanted(fetch_offset: i64) -> FetchParams {
+        FetchParams {
             fetch_offset,
             max_bytes: 1000,
             current_leader_epoch: -1,

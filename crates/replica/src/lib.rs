@@ -33,13 +33,13 @@ mod window;
 
 pub use epoch_end::EpochEnd;
 pub use fetch_session::{
-    CachedPartition, FetchPlan, FetchSession, PartitionAnswer, PartitionKey, SessionRequest,
-    TopicKey, Wanted,
+    CachedPartition, FetchParams, FetchPlan, FetchSession, PartitionAnswer, PartitionKey,
+    SessionRequest, TopicKey,
 };
 pub use fetcher::{FetchKey, Fetcher, FetcherRequest, Position, RunPosition};
 pub use follower_state::{FollowerFetch, FollowerState, LogPosition};
 pub use leader::{FetchRefused, IsrProposal, Leader, LeaderStep, ProposalAnswer};
-pub use pipeline::{Named, Pipeline, SessionChanges};
+pub use pipeline::{Pipeline, PipelineEntry, SessionChanges};
 pub use session_slots::{SessionRank, SessionSlots, SessionUsage};
 pub use throttle::Throttle;
 pub use window::Window;

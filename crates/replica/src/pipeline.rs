@@ -14,16 +14,16 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use foldhash::fast::RandomState;
 
 use crate::epoch_end::EpochEnd;
-use crate::fetch_session::{PartitionKey, Wanted};
+use crate::fetch_session::{FetchParams, PartitionKey};
 
 /// Answers with records that may be under way, whatever the follower's window is.
 const ANSWERS_UNDER_WAY_MAX: usize = 1024;
 
 /// One partition's entry in a pipelined fetch request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Named {
+pub struct PipelineEntry {
     /// The position of the follower's log.
-    pub wanted: Wanted,
+    pub wanted: FetchParams,
     /// The number of the run.
     pub run: i32,
     /// Whether each answer has to be acknowledged before the next one is read.
@@ -34,7 +34,7 @@ pub struct Named {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SessionChanges {
     /// The newest position of each partition that was named.
-    pub partitions: Vec<(PartitionKey, Wanted)>,
+    pub partitions: Vec<(PartitionKey, FetchParams)>,
     /// The partitions that leave the session first. One that begins a run is among them too, so that the session
     /// does not rely on an answer that the follower has dropped.
     pub forgotten: Vec<PartitionKey>,
@@ -44,7 +44,7 @@ pub struct SessionChanges {
 #[derive(Debug, Default)]
 pub struct Pipeline {
     /// The newest word on each partition since the last turn; `None` if it was forgotten.
-    changes: BTreeMap<PartitionKey, Option<Named>>,
+    changes: BTreeMap<PartitionKey, Option<PipelineEntry>>,
     runs_by_key: HashMap<PartitionKey, Run, RandomState>,
     /// The number of answers so far.
     answers: i64,
@@ -95,7 +95,7 @@ impl Pipeline {
 
     /// Notes what a request says of a partition. Returns true if a fetch that waits has to be answered, because only the
     /// next one can serve the partition.
-    pub fn name(&mut self, key: PartitionKey, named: Named) -> bool {
+    pub fn name(&mut self, key: PartitionKey, named: PipelineEntry) -> bool {
         let is_served = self
             .runs_by_key
             .get(&key)
@@ -105,7 +105,7 @@ impl Pipeline {
     }
 
     /// Returns the end of the records that are still under way to a follower at this position, if there are any.
-    pub fn sent_end_offset(&self, key: &PartitionKey, named: &Named) -> Option<i64> {
+    pub fn sent_end_offset(&self, key: &PartitionKey, named: &PipelineEntry) -> Option<i64> {
         match self.runs_by_key.get(key)?.state_after(named) {
             RunState::Ahead(sent) => Some(sent.end_offset),
             RunState::Acknowledged | RunState::Ended => None,
@@ -147,14 +147,14 @@ impl Pipeline {
 
     /// Returns the position from which the next answer reads a partition that the follower has at `wanted`; `None` if the
     /// answer leaves it out.
-    pub fn next_read(&self, key: &PartitionKey, wanted: Wanted) -> Option<Wanted> {
+    pub fn next_read(&self, key: &PartitionKey, wanted: FetchParams) -> Option<FetchParams> {
         let run = self.runs_by_key.get(key)?;
         if self.is_full() || run.is_held() {
             return None;
         }
 
         Some(match run.state {
-            RunState::Ahead(sent) => Wanted {
+            RunState::Ahead(sent) => FetchParams {
                 fetch_offset: sent.end_offset,
                 last_fetched_epoch: sent.epoch,
                 ..wanted
@@ -200,7 +200,7 @@ impl Pipeline {
     /// Takes a partition's change if it only acknowledges all that was sent, at the position `read_from` from which
     /// this turn has read. The result is as if it had arrived before the turn. Returns true if the caller has to put
     /// that position into the session.
-    pub fn take_acknowledgement(&mut self, key: &PartitionKey, read_from: Wanted) -> bool {
+    pub fn take_acknowledgement(&mut self, key: &PartitionKey, read_from: FetchParams) -> bool {
         let Some(&Some(named)) = self.changes.get(key) else {
             return false;
         };
@@ -208,7 +208,7 @@ impl Pipeline {
             return false;
         };
 
-        let expected = Named {
+        let expected = PipelineEntry {
             wanted: read_from,
             run: run.number,
             is_stepwise: run.is_stepwise,
@@ -246,7 +246,7 @@ impl Run {
         }
     }
 
-    fn state_after(&self, named: &Named) -> RunState {
+    fn state_after(&self, named: &PipelineEntry) -> RunState {
         match self.state {
             _ if named.run != self.number => RunState::Acknowledged,
             RunState::Ahead(sent) if named.wanted.fetch_offset >= sent.end_offset => {
@@ -269,8 +269,8 @@ mod tests {
         partition: 0,
     };
 
-    fn at(run: i32, fetch_offset: i64) -> Named {
-        let wanted = Wanted {
+    fn at(run: i32, fetch_offset: i64) -> PipelineEntry {
+        let wanted = FetchParams {
             fetch_offset,
             max_bytes: 1000,
             current_leader_epoch: 5,
@@ -278,7 +278,7 @@ mod tests {
             log_start_offset: 0,
             high_watermark: i64::MAX,
         };
-        Named {
+        PipelineEntry {
             wanted,
             run,
             is_stepwise: false,
@@ -296,7 +296,7 @@ mod tests {
     }
 
     /// A follower at `first`, to which the records up to 20 are under way.
-    fn ahead(first: Named) -> Pipeline {
+    fn ahead(first: PipelineEntry) -> Pipeline {
         let mut pipeline = Pipeline::default();
         pipeline.note_taken(0, 1000);
         assert!(pipeline.name(KEY, first));
@@ -306,7 +306,7 @@ mod tests {
         pipeline
     }
 
-    fn next_offset(pipeline: &Pipeline, named: Named) -> Option<i64> {
+    fn next_offset(pipeline: &Pipeline, named: PipelineEntry) -> Option<i64> {
         Some(pipeline.next_read(&KEY, named.wanted)?.fetch_offset)
     }
 
@@ -355,7 +355,7 @@ mod tests {
 
     #[test]
     fn a_stepwise_run_waits_for_each_acknowledgement() {
-        let stepwise = |fetch_offset| Named {
+        let stepwise = |fetch_offset| PipelineEntry {
             is_stepwise: true,
             ..at(1, fetch_offset)
         };
@@ -421,7 +421,7 @@ mod tests {
 
     #[test]
     fn any_other_change_is_left_for_the_next_turn() {
-        let stepwise = Named {
+        let stepwise = PipelineEntry {
             is_stepwise: true,
             ..at(1, 20)
         };

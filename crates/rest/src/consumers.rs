@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::call::{Call, no_content, ok, reply};
 use crate::format::Format;
-use crate::instances::{Held, Instance, Source};
+use crate::instances::{Instance, InstanceGuard, Source};
 use crate::limits::READ_TIME_MAX;
 use crate::numbers;
 use crate::problem::{ILLEGAL_STATE, Problem, Result};
@@ -451,7 +451,7 @@ impl PartitionInBody {
 }
 
 /// Waits for the turn of a request with the consumer that its path names.
-async fn named_instance(call: &Call) -> Result<Held> {
+async fn named_instance(call: &Call) -> Result<InstanceGuard> {
     let mut instance = call
         .proxy
         .instances

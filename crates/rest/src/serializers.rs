@@ -14,20 +14,22 @@ use crate::problem::{Problem, Result, UNFIT_VALUE};
 
 /// The serializers that one caller has used lately.
 #[derive(Default)]
-pub(crate) struct Serializers(pub(crate) Mutex<HashMap<Wanted, (Arc<Found>, Instant)>>);
+pub(crate) struct Serializers(
+    pub(crate) Mutex<HashMap<SchemaRequest, (Arc<ResolvedSchema>, Instant)>>,
+);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Wanted {
+pub(crate) struct SchemaRequest {
     pub(crate) topic: String,
     pub(crate) is_key: bool,
     /// Overrides the strategy.
     pub(crate) subject: Option<String>,
     pub(crate) strategy: SubjectStrategy,
-    pub(crate) schema: Named,
+    pub(crate) schema: SchemaSelector,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Named {
+pub(crate) enum SchemaSelector {
     Id(i32),
     Version(i32),
     /// It is registered if need be.
@@ -35,7 +37,7 @@ pub(crate) enum Named {
     Latest,
 }
 
-pub(crate) struct Found {
+pub(crate) struct ResolvedSchema {
     pub(crate) format: Format,
     pub(crate) subject: String,
     pub(crate) id: i32,
@@ -43,7 +45,7 @@ pub(crate) struct Found {
     pub(crate) serializer: Serializer,
 }
 
-impl Found {
+impl ResolvedSchema {
     pub(crate) fn encode(&self, data: &RawValue) -> Result<Vec<u8>> {
         let unfit = |error| {
             Problem::new(

@@ -15,13 +15,13 @@ use crate::problem::{KAFKA_ERROR, Problem, Result};
 use crate::serializers::Serializers;
 
 pub(crate) enum Users {
-    Everybody(Arc<Caller<Kept>>),
-    Callers(Box<Callers<Kept>>),
+    Everybody(Arc<Caller<CallerResources>>),
+    Callers(Box<Callers<CallerResources>>),
 }
 
 /// The things that are kept for one caller between its requests.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct CallerResources {
     producer: Mutex<Option<Arc<Producer>>>,
     /// Sends the records of refused batches again. It holds the records of one request at a time.
     pub(crate) second_producer: tokio::sync::Mutex<Option<Producer>>,
@@ -30,7 +30,7 @@ pub(crate) struct Kept {
 
 #[derive(Clone)]
 pub(crate) struct User {
-    pub(crate) caller: Arc<Caller<Kept>>,
+    pub(crate) caller: Arc<Caller<CallerResources>>,
     /// The same for all tokens of one user, and empty where nobody logs in.
     pub(crate) owner: String,
     /// The name under which its rate counts: the owner, or else its address.
@@ -84,7 +84,7 @@ impl Users {
                     name: None,
                     client,
                     admin,
-                    state: Kept::default(),
+                    state: CallerResources::default(),
                 })))
             }
         }

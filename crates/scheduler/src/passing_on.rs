@@ -26,12 +26,12 @@ pub(crate) const INBOX_SINK: &str = "other-partitions";
 /// A record's place among those with its id. The partition decides between two of one millisecond, so that they do not
 /// replace each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedPosition {
     append_ms: i64,
     partition: i32,
 }
 
-impl Accepted {
+impl AcceptedPosition {
     /// Returns the place of a cancellation, which wins against every record of its millisecond.
     fn of_cancellation(append_ms: i64) -> Self {
         Self {
@@ -86,7 +86,7 @@ impl Accepted {
 pub(crate) struct Removal<'a> {
     key: Option<&'a [u8]>,
     id: &'a [u8],
-    accepted: Accepted,
+    accepted: AcceptedPosition,
 }
 
 impl<'a> Removal<'a> {
@@ -100,10 +100,10 @@ impl<'a> Removal<'a> {
         let append_ms = record.timestamp;
         let (id, accepted) = match instruction {
             Instruction::Cancel { id } if !is_everywhere(headers) => {
-                (*id, Accepted::of_cancellation(append_ms))
+                (*id, AcceptedPosition::of_cancellation(append_ms))
             }
             Instruction::Deliver { .. } => {
-                let accepted = Accepted {
+                let accepted = AcceptedPosition {
                     append_ms,
                     partition,
                 };
@@ -153,7 +153,7 @@ impl<'a> Removal<'a> {
 
 /// Whether all partitions have this cancellation already. The sender of one with a receipt writes it to each.
 fn is_everywhere(headers: &Headers) -> bool {
-    headers.last(RECEIPT).is_some() || Accepted::passed_on(headers).is_some()
+    headers.last(RECEIPT).is_some() || AcceptedPosition::passed_on(headers).is_some()
 }
 
 /// Sends a task's removals, and keeps those for a partition that takes no writes until it does.
@@ -205,7 +205,7 @@ impl Outbox {
 
         // The latest removal of an id includes the earlier ones.
         let earlier = ledger.ids.get(&row)?;
-        let earlier = earlier.as_deref().and_then(Accepted::from_text);
+        let earlier = earlier.as_deref().and_then(AcceptedPosition::from_text);
         let latest = earlier.map_or(removal.accepted, |earlier| earlier.max(removal.accepted));
         ledger.ids.put(&row, Some(&latest.to_text()))?;
 
@@ -240,7 +240,8 @@ impl Outbox {
             }
 
             let (row, accepted) = stored?;
-            let Some((owed, accepted)) = Owed::from_bytes(&row).zip(Accepted::from_text(&accepted))
+            let Some((owed, accepted)) =
+                Owed::from_bytes(&row).zip(AcceptedPosition::from_text(&accepted))
             else {
                 return Err(ProcessError::other("a stored cancellation is damaged"));
             };

@@ -104,8 +104,8 @@ async fn keep_running(
             Ok(()) => {
                 checks_left = CHECKS_MAX;
                 match run_streams(board, admin, config.clone(), stop.as_mut()).await {
-                    Ok(Ending::Stopped) => return Ok(()),
-                    Ok(Ending::CodecFound) => continue,
+                    Ok(CloseReason::Stopped) => return Ok(()),
+                    Ok(CloseReason::CodecFound) => continue,
                     Err(error) => error,
                 }
             }
@@ -148,7 +148,7 @@ async fn prepare(board: &Board, admin: &Admin) -> Result<(), Error> {
 }
 
 /// Why Streams was closed.
-enum Ending {
+enum CloseReason {
     Stopped,
     /// It is to start again with the codec of the inbox's producers.
     CodecFound,
@@ -159,7 +159,7 @@ async fn run_streams(
     admin: &Admin,
     mut config: StreamsConfig,
     stop: Pin<&mut (dyn Future<Output = ()> + '_)>,
-) -> Result<Ending, Error> {
+) -> Result<CloseReason, Error> {
     // Deliveries use the codec of the inbox's producers, once `compression::discover` has found one.
     let codec = board.notes().codec.name.clone();
     board.notes().is_compressing = codec.is_some() || board.config.compresses();
@@ -198,9 +198,9 @@ async fn run_streams(
             () = stop => {
                 board.config.readiness.set(false);
                 streams.hand_over(HAND_OVER_PATIENCE).await;
-                Ending::Stopped
+                CloseReason::Stopped
             }
-            () = compression::discover(board, admin) => Ending::CodecFound,
+            () = compression::discover(board, admin) => CloseReason::CodecFound,
         };
 
         // Whatever a scheduler could not commit, the next one does again.

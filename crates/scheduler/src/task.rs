@@ -35,7 +35,7 @@ use crate::limits::{
     CLOCK_DIFFERENCE_MS_MAX, HELD_TURN_INTERVAL, RECEIPT_LIFE_MS, RECEIPTS_MAX, REPORT_INTERVAL,
     TURN_BYTES_MAX, TURN_INTERVAL,
 };
-use crate::passing_on::{Accepted, Outbox, Removal};
+use crate::passing_on::{AcceptedPosition, Outbox, Removal};
 
 const CHANGELOG_IS_DELETED: &str = "the changelog of the pending records was deleted; only the running scheduler \
     still has them, and restarting it will lose them";
@@ -479,9 +479,10 @@ fn carry_out(
     // A removal from another partition may arrive after a newer record with its id, which must stay. In any
     // cancellation, a key and id that are too long for the index cannot have an entry.
     if let Ok(Instruction::Cancel { id }) = read
-        && let Some(before) = Accepted::passed_on(record.headers)
+        && let Some(before) = AcceptedPosition::passed_on(record.headers)
     {
-        let is_earlier = |entry: &Entry<'_>| Accepted::of_entry(entry, arrival.partition) < before;
+        let is_earlier =
+            |entry: &Entry<'_>| AcceptedPosition::of_entry(entry, arrival.partition) < before;
         let has_found = !is_too_long(key, id) && ledger.remove_by_id_if(key, id, is_earlier)?;
         let count = if before.is_of_cancellation() {
             &mut ledger.totals.cancelled

@@ -29,7 +29,7 @@ struct Queue {
 }
 
 #[derive(Debug)]
-struct Delivered {
+struct DeliveredRecord {
     partition: i32,
     timestamp: i64,
     value: Option<String>,
@@ -127,7 +127,7 @@ impl Queue {
         .await
     }
 
-    async fn read(&self, topic: &str) -> Vec<Delivered> {
+    async fn read(&self, topic: &str) -> Vec<DeliveredRecord> {
         let settings = [
             ("isolation.level", "read_committed"),
             ("enable.partition.eof", "true"),
@@ -148,7 +148,7 @@ impl Queue {
             match consumer.next().await.unwrap() {
                 Event::Records(records) => {
                     read.extend(records.iter().map(Result::unwrap).map(|record| {
-                        Delivered {
+                        DeliveredRecord {
                             partition: records.partition().partition,
                             timestamp: record.timestamp,
                             value: record.value.map(text),

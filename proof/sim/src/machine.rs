@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klamm_broker::environment::Environment;
 use klamm_broker::{Bounds, FormatOptions, InitialControllers};
-use klamm_config::load::{Loaded, Options, load};
+use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{self, SimulatedDisk};
 use klamm_log::remote::RemoteStore;
@@ -143,7 +143,7 @@ impl Machine {
         async move { wait(&process, move || node.stop()).await }
     }
 
-    fn loaded(&self) -> Result<Loaded, String> {
+    fn loaded(&self) -> Result<LoadedConfig, String> {
         let options = Options {
             file: None,
             set: self.settings.clone(),

@@ -23,7 +23,7 @@ use super::batches::Batches;
 use super::moment::Cut;
 use super::source::{self, Piece, Span};
 use super::{Restore, tier};
-use crate::cluster::Led;
+use crate::cluster::PartitionLeader;
 use crate::limits::{
     APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS, CONNECTIONS_PER_LEADER, WRITE_BYTES,
 };
@@ -35,7 +35,7 @@ type Route = (i32, usize);
 /// The writes in flight. Those of one partition use one connection, so they stay in order.
 pub(super) struct Appends<'a> {
     admin: &'a Admin,
-    partitions: &'a [Led],
+    partitions: &'a [PartitionLeader],
     mirror_epoch: i32,
     connections: BTreeMap<Route, BrokerConnection>,
     /// The requests of each call of `send`, with the numbers of their partitions.
@@ -48,7 +48,7 @@ impl<'a> Appends<'a> {
     /// Asks each partition's leader for its end, at which the appends then start.
     pub(super) async fn probe(
         admin: &'a Admin,
-        partitions: &'a [Led],
+        partitions: &'a [PartitionLeader],
         mirror_epoch: i32,
     ) -> Result<Self, Error> {
         let mut appends = Self {

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use super::appends::Appends;
 use super::{Outcome, Restore, Step, Target};
-use crate::cluster::{self, Led, retry};
+use crate::cluster::{self, PartitionLeader, retry};
 use crate::limits::{MARKERS_MAX, RESTORE_PATIENCE, TOPICS_PER_REQUEST_MAX};
 use crate::{ClusterError, Error, Work};
 
@@ -205,7 +205,10 @@ impl Restore {
 
     /// Returns the partitions in the order of the spans. Fails if a topic no longer belongs to this
     /// restore.
-    pub(super) async fn partitions(&self, targets: &[&Target]) -> Result<Vec<Led>, Error> {
+    pub(super) async fn partitions(
+        &self,
+        targets: &[&Target],
+    ) -> Result<Vec<PartitionLeader>, Error> {
         let topics = cluster::topics(&self.admin).await?;
         let names: Vec<_> = targets
             .iter()

@@ -19,7 +19,7 @@ use klamm_registry::unstable::{Replayed, StoredVersion, subject};
 use super::source::{self, Source};
 use super::{Plan, RestoreOptions};
 use crate::Error;
-use crate::cluster::{self, Led, abridged};
+use crate::cluster::{self, PartitionLeader, abridged};
 use crate::format::SCHEMAS_TOPIC;
 use crate::store::Store;
 
@@ -34,7 +34,7 @@ pub(super) enum Arrival {
 /// What is known of the cluster's registry.
 pub(super) struct TargetRegistry {
     /// The partitions of its topic, if the cluster has that.
-    pub(super) topic: Option<Vec<Led>>,
+    pub(super) topic: Option<Vec<PartitionLeader>>,
     /// Whether a whole cluster is being restored for the first time. A registry without other schemas then gets all
     /// that the backup has, including its global settings.
     pub(super) may_be_rebuilt: bool,
@@ -396,7 +396,7 @@ async fn of_backup(store: &Store, source: &Source) -> Result<Replayed, Error> {
     Ok(replayed)
 }
 
-async fn of_cluster(admin: &Admin, partitions: &[Led]) -> Result<Replayed, Error> {
+async fn of_cluster(admin: &Admin, partitions: &[PartitionLeader]) -> Result<Replayed, Error> {
     let ranges = cluster::ranges(admin, &Vec::from_iter(partitions)).await;
     let mut replayed = Replayed::default();
     for (led, offsets) in partitions.iter().zip(ranges) {

@@ -329,7 +329,7 @@ pub(super) fn pieces<'a>(
                 let (span, offsets) = logs.get(&extent.log)?;
                 let offsets = offsets.start.max(needed[*span].get())..offsets.end;
                 let is_wanted = extent.overlaps(&offsets);
-                is_wanted.then_some(Wanted {
+                is_wanted.then_some(PlannedExtent {
                     span: *span,
                     end: offsets.end,
                     extent,
@@ -373,7 +373,7 @@ fn interleaved(packs: Vec<Pack>) -> Vec<Pack> {
 }
 
 /// An extent that becomes a [`Piece`].
-struct Wanted {
+struct PlannedExtent {
     span: usize,
     end: i64,
     extent: Extent,
@@ -381,7 +381,7 @@ struct Wanted {
 }
 
 /// Reads and checks extents of one object.
-async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piece>, Error> {
+async fn read(store: Store, key: String, wanted: Vec<PlannedExtent>) -> Result<Vec<Piece>, Error> {
     let Some((first, last)) = wanted.first().zip(wanted.last()) else {
         return Ok(Vec::new());
     };
@@ -416,7 +416,7 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
     beside(check).await
 }
 
-impl Wanted {
+impl PlannedExtent {
     /// Returns no piece unless the whole extent is intact, since only its checksum covers the offsets.
     fn read(&self, store: &Store, key: &str, source: impl Read) -> Result<Vec<Piece>, Error> {
         let mut pieces = Vec::new();

@@ -11,11 +11,11 @@ use std::ops::Range;
 
 use klamm_records::{AnyBatch, BatchError, any_batches};
 
-use crate::cluster::Led;
+use crate::cluster::PartitionLeader;
 use crate::format::{Extent, LastBatch, Log, checksum};
 
 pub(super) struct Cursor {
-    pub(super) led: Led,
+    pub(super) led: PartitionLeader,
     pub(super) log: Log,
     pub(super) is_compacted: bool,
     /// Whether the last copied batch still has to be compared with the partition's.
@@ -30,7 +30,7 @@ pub(super) struct Cursor {
 
 /// The result of one fetch.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum FetchOutcome {
     /// The answer had nothing new.
     Nothing,
     /// The cursor has moved, without new batches.
@@ -47,7 +47,7 @@ impl Cursor {
     /// have missed its first offsets. `is_known` says that this process has already compared the
     /// log with the partition.
     pub(super) fn new(
-        led: Led,
+        led: PartitionLeader,
         log: Option<Log>,
         ids: &Ids,
         is_first: bool,
@@ -136,7 +136,7 @@ impl Cursor {
     }
 
     /// Notes a new leader, which may have another history.
-    pub(super) fn follow(&mut self, led: Led) {
+    pub(super) fn follow(&mut self, led: PartitionLeader) {
         self.must_compare |= led.leader_epoch != self.led.leader_epoch && self.log.last.is_some();
         self.led = led;
     }
@@ -153,7 +153,7 @@ impl Cursor {
     }
 
     /// Takes the answer to a fetch from [`Self::fetch_offset`].
-    pub(super) fn take(&mut self, bytes: &[u8], ids: &Ids) -> Result<Taken, BatchError> {
+    pub(super) fn take(&mut self, bytes: &[u8], ids: &Ids) -> Result<FetchOutcome, BatchError> {
         let mut new_bytes = 0..0;
         let mut has_compared = false;
         let mut oldest_ms = i64::MAX;
@@ -167,7 +167,7 @@ impl Cursor {
             if self.must_compare && last.is_some_and(|last| mark.offset >= last.offset) {
                 has_compared = true;
                 if !self.compare(base_offset, mark, ids) {
-                    return Ok(Taken::Moved);
+                    return Ok(FetchOutcome::Moved);
                 }
             }
 
@@ -192,9 +192,9 @@ impl Cursor {
 
         if new_bytes.is_empty() && end == self.log.end {
             return Ok(if has_compared {
-                Taken::Moved
+                FetchOutcome::Moved
             } else {
-                Taken::Nothing
+                FetchOutcome::Nothing
             });
         }
 
@@ -213,7 +213,7 @@ impl Cursor {
         self.log.end = end;
         self.log.last = last;
         self.log.leader_epoch = self.led.leader_epoch;
-        Ok(Taken::Extent(extent, new_bytes))
+        Ok(FetchOutcome::Extent(extent, new_bytes))
     }
 
     /// Returns whether the partition still has the log's history, and starts a new log if not.
@@ -335,7 +335,7 @@ mod tests {
         offsets: Range<i64>,
         leader_epoch: i32,
     ) -> (Cursor, Vec<Range<i64>>) {
-        let led = Led {
+        let led = PartitionLeader {
             name: TopicPartition::new("t", 0),
             topic_id: Uuid::ZERO,
             leader: Some(1),
@@ -350,8 +350,8 @@ mod tests {
                 .take(&batches(letters, cursor.fetch_offset()), &ids)
                 .unwrap()
             {
-                Taken::Extent(extent, _) => extents.push(extent.start..extent.end),
-                taken => assert_eq!(taken, Taken::Moved),
+                FetchOutcome::Extent(extent, _) => extents.push(extent.start..extent.end),
+                taken => assert_eq!(taken, FetchOutcome::Moved),
             }
         }
         (cursor, extents)
@@ -425,7 +425,7 @@ mod tests {
             let mut bytes = batches("abcdef", 2);
             let at = random.below(bytes.len() as u64) as usize;
             bytes[at] = random.below(256) as u8;
-            if let Ok(Taken::Extent(extent, new)) = cursor.take(&bytes, &ids) {
+            if let Ok(FetchOutcome::Extent(extent, new)) = cursor.take(&bytes, &ids) {
                 extent.check("key", &bytes[new]).unwrap();
             }
         }

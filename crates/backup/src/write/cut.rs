@@ -20,7 +20,7 @@ use klamm_operations::shares;
 use klamm_protocol::messages::DescribeTransactionsRequest;
 use tokio::time::{Instant, timeout};
 
-use super::survey::{Surveyed, is_own};
+use super::survey::{SurveyedTopic, is_own};
 use crate::format::{Group, Manifest, SCHEMAS_TOPIC};
 use crate::limits::{
     CONCURRENCY_MAX, HOLD_AFTER, HOLD_MAX, SETTLING_PATIENCE, SETTLING_PATIENCE_IF_ALLOWED,
@@ -54,7 +54,7 @@ enum Turn {
 /// empty if the cut is consistent.
 pub(super) async fn read(
     admin: &Admin,
-    topics: &mut BTreeMap<String, Surveyed>,
+    topics: &mut BTreeMap<String, SurveyedTopic>,
     draft: &mut Manifest,
 ) -> Vec<String> {
     let began = Instant::now();
@@ -109,7 +109,7 @@ pub(super) async fn read(
     }
 }
 
-async fn read_ends(admin: &Admin, topics: &mut BTreeMap<String, Surveyed>) {
+async fn read_ends(admin: &Admin, topics: &mut BTreeMap<String, SurveyedTopic>) {
     let mut turns: BTreeMap<Turn, Vec<_>> = BTreeMap::new();
     for (name, topic) in topics {
         let turn = match &topic.state {

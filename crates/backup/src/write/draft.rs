@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::cursor::{Cursor, Ids};
 use super::lane::Task;
-use super::survey::{Survey, Surveyed};
+use super::survey::{Survey, SurveyedTopic};
 use crate::Selection;
 use crate::format::{Gap, Gone, Log, Manifest, Notice, TopicState};
 use crate::life::Life;
@@ -50,7 +50,7 @@ impl Manifest {
         let mut tasks = Vec::new();
         let mut classes = BTreeMap::new();
         for (name, surveyed) in survey.topics {
-            let Surveyed {
+            let SurveyedTopic {
                 id,
                 state,
                 is_copy,

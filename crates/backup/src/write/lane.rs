@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::cursor::{Cursor, Ids, Taken};
+use super::cursor::{Cursor, FetchOutcome, Ids};
 use crate::format::{Extent, Pack};
 use crate::limits::{
     CATALOG_EXTENTS_MAX, FETCH_BYTES, FETCH_OFFSETS_MAX, FETCH_PARTITIONS_MAX,
@@ -263,7 +263,7 @@ impl Slice<'_> {
         fetched: &Fetched,
         answers: Vec<Option<&FetchedPartition>>,
         tasks: &mut [&mut Task],
-    ) -> (Vec<Placed>, bool) {
+    ) -> (Vec<PlacedExtent>, bool) {
         let mut taken = Vec::new();
         let mut has_moved = false;
         for (task, answer) in tasks.iter_mut().zip(answers) {
@@ -276,10 +276,10 @@ impl Slice<'_> {
                 .check()
                 .map(|()| task.cursor.take(records, self.ids))
             {
-                Ok(Ok(Taken::Nothing)) => continue,
+                Ok(Ok(FetchOutcome::Nothing)) => continue,
                 // The cursor has only compared its last batch with the partition's.
-                Ok(Ok(Taken::Moved)) => task.stalled_since = None,
-                Ok(Ok(Taken::Extent(extent, new))) => {
+                Ok(Ok(FetchOutcome::Moved)) => task.stalled_since = None,
+                Ok(Ok(FetchOutcome::Extent(extent, new))) => {
                     let at = data.batches.start;
                     taken.push((extent, at + new.start..at + new.end));
                     task.stalled_since = None;
@@ -299,7 +299,7 @@ impl Slice<'_> {
     }
 }
 
-type Placed = (Extent, Range<usize>);
+type PlacedExtent = (Extent, Range<usize>);
 
 /// Takes the partitions of the next fetch from the front. The broker fills its answer in their order.
 fn list<'t>(tasks: &mut VecDeque<&'t mut Task>) -> Vec<&'t mut Task> {

@@ -16,7 +16,7 @@ use klamm_operations::doctor::word;
 use tokio::time::{Instant, timeout};
 
 use super::cut;
-use crate::cluster::{self, Configs, Led, TOPIC_SOURCE};
+use crate::cluster::{self, Configs, PartitionLeader, TOPIC_SOURCE};
 use crate::format::{Manifest, TopicState};
 use crate::limits::LEADER_PATIENCE;
 use crate::{ClusterError, Error, Selection, users};
@@ -34,18 +34,18 @@ const INTERNAL_TOPICS: [&str; 4] = [
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(super) struct Survey {
-    pub(super) topics: BTreeMap<String, Surveyed>,
+    pub(super) topics: BTreeMap<String, SurveyedTopic>,
     /// The time after the ends were read.
     pub(super) taken_ms: i64,
 }
 
-pub(super) struct Surveyed {
+pub(super) struct SurveyedTopic {
     pub(super) id: String,
     /// Without partitions.
     pub(super) state: Result<TopicState, ErrorCode>,
     /// Whether a mirror or a restore has created it.
     pub(super) is_copy: bool,
-    pub(super) partitions: Vec<(Led, Result<Range<i64>, ClusterError>)>,
+    pub(super) partitions: Vec<(PartitionLeader, Result<Range<i64>, ClusterError>)>,
 }
 
 /// Returns the topics, and puts all other parts into the draft. A part that fails stays as the draft has it.
@@ -141,7 +141,7 @@ async fn read_definitions(admin: &Admin, draft: &mut Manifest) {
 async fn read_topics(
     admin: &Admin,
     selection: &Selection,
-) -> Result<BTreeMap<String, Surveyed>, Error> {
+) -> Result<BTreeMap<String, SurveyedTopic>, Error> {
     let mut topics = cluster::topics(admin).await?;
     topics.retain(|name, _| selection.has(name) && !is_own(name));
     let names: Vec<_> = topics.keys().map(|name| &**name).collect();
@@ -182,7 +182,7 @@ async fn read_topics(
         let state = state.map(|(_, state)| TopicState { replicas, ..state });
         (
             topic.name.to_string(),
-            Surveyed {
+            SurveyedTopic {
                 id: topic.id.to_string(),
                 state,
                 is_copy,
@@ -198,7 +198,7 @@ async fn read_topics(
 async fn check_rights(
     admin: &Admin,
     selection: &Selection,
-    visible: &BTreeMap<String, Surveyed>,
+    visible: &BTreeMap<String, SurveyedTopic>,
     draft: &mut Manifest,
 ) -> Result<(), Error> {
     let brokers = admin

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use klamm_controller::{Appended, Controller, Step};
+use klamm_controller::{AppendPosition, Controller, Step};
 use klamm_metadata::MetadataRecord;
 use klamm_metadata::log_batch::{BatchContents, LogBatch, encode_metadata_batch};
 use klamm_protocol::messages::NoOpRecord;
@@ -188,7 +188,7 @@ impl Decider {
             Changes::default()
         };
 
-        let appended = Appended {
+        let appended = AppendPosition {
             offset: base_offset,
             timestamp_ms,
             now_ms,

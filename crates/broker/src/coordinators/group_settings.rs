@@ -1,12 +1,11 @@
 //! The group coordinator's settings, taken from the broker's.
 //!
-//! A `Ranged` is a setting that a group may override within a range. Its bounds are 0 and `i32::MAX` where the broker
-//! has no setting for them.
+//! The bounds of a `BoundedSetting` are 0 and `i32::MAX` where the broker has no setting for them.
 
 use klamm_config::BrokerConfig;
 use klamm_coordinator::assignor::ConsumerAssignor;
 use klamm_coordinator::{
-    ConsumerGroupSettings, GroupSettings, MigrationPolicy, Ranged, ShareGroupSettings,
+    BoundedSetting, ConsumerGroupSettings, GroupSettings, MigrationPolicy, ShareGroupSettings,
     ShareStateSettings, StreamsGroupSettings,
 };
 use klamm_records::Compression;
@@ -30,17 +29,17 @@ pub(crate) fn read(config: &BrokerConfig) -> GroupSettings {
 
 fn share(config: &BrokerConfig) -> ShareGroupSettings {
     ShareGroupSettings {
-        session_timeout_ms: Ranged {
+        session_timeout_ms: BoundedSetting {
             default: config.group_share_session_timeout_ms,
             min: config.group_share_min_session_timeout_ms,
             max: config.group_share_max_session_timeout_ms,
         },
-        heartbeat_interval_ms: Ranged {
+        heartbeat_interval_ms: BoundedSetting {
             default: config.group_share_heartbeat_interval_ms,
             min: config.group_share_min_heartbeat_interval_ms,
             max: config.group_share_max_heartbeat_interval_ms,
         },
-        assignment_interval_ms: Ranged {
+        assignment_interval_ms: BoundedSetting {
             default: config.group_share_assignment_interval_ms,
             min: config.group_share_min_assignment_interval_ms,
             max: config.group_share_max_assignment_interval_ms,
@@ -73,17 +72,17 @@ pub(crate) fn compression(setting: &str, number: i32) -> Compression {
 
 fn consumer(config: &BrokerConfig) -> ConsumerGroupSettings {
     ConsumerGroupSettings {
-        session_timeout_ms: Ranged {
+        session_timeout_ms: BoundedSetting {
             default: config.group_consumer_session_timeout_ms,
             min: config.group_consumer_min_session_timeout_ms,
             max: config.group_consumer_max_session_timeout_ms,
         },
-        heartbeat_interval_ms: Ranged {
+        heartbeat_interval_ms: BoundedSetting {
             default: config.group_consumer_heartbeat_interval_ms,
             min: config.group_consumer_min_heartbeat_interval_ms,
             max: config.group_consumer_max_heartbeat_interval_ms,
         },
-        assignment_interval_ms: Ranged {
+        assignment_interval_ms: BoundedSetting {
             default: config.group_consumer_assignment_interval_ms,
             min: config.group_consumer_min_assignment_interval_ms,
             max: config.group_consumer_max_assignment_interval_ms,
@@ -98,32 +97,32 @@ fn consumer(config: &BrokerConfig) -> ConsumerGroupSettings {
 
 fn streams(config: &BrokerConfig) -> StreamsGroupSettings {
     StreamsGroupSettings {
-        session_timeout_ms: Ranged {
+        session_timeout_ms: BoundedSetting {
             default: config.group_streams_session_timeout_ms,
             min: config.group_streams_min_session_timeout_ms,
             max: config.group_streams_max_session_timeout_ms,
         },
-        heartbeat_interval_ms: Ranged {
+        heartbeat_interval_ms: BoundedSetting {
             default: config.group_streams_heartbeat_interval_ms,
             min: config.group_streams_min_heartbeat_interval_ms,
             max: config.group_streams_max_heartbeat_interval_ms,
         },
-        assignment_interval_ms: Ranged {
+        assignment_interval_ms: BoundedSetting {
             default: config.group_streams_assignment_interval_ms,
             min: config.group_streams_min_assignment_interval_ms,
             max: config.group_streams_max_assignment_interval_ms,
         },
-        initial_rebalance_delay_ms: Ranged {
+        initial_rebalance_delay_ms: BoundedSetting {
             default: config.group_streams_initial_rebalance_delay_ms,
             min: 0,
             max: i32::MAX,
         },
-        task_offset_interval_ms: Ranged {
+        task_offset_interval_ms: BoundedSetting {
             default: config.group_streams_task_offset_interval_ms,
             min: config.group_streams_min_task_offset_interval_ms,
             max: i32::MAX,
         },
-        standby_replicas: Ranged {
+        standby_replicas: BoundedSetting {
             default: config.group_streams_num_standby_replicas,
             min: 0,
             max: config.group_streams_max_standby_replicas,

@@ -32,7 +32,9 @@ use klamm_protocol::messages::fetch_response::{
 };
 use klamm_protocol::{ErrorCode, Reader as BytesReader, Records};
 use klamm_replica::relay::NO_BEAT;
-use klamm_replica::{FetchPlan, PartitionAnswer, PartitionKey, SessionRequest, TopicKey, Wanted};
+use klamm_replica::{
+    FetchParams, FetchPlan, PartitionAnswer, PartitionKey, SessionRequest, TopicKey,
+};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -334,11 +336,11 @@ impl Fetch {
 
     fn remote_wish<'a>(
         &'a self,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         room: Option<usize>,
         pass: Pass<'a>,
     ) -> RemoteFetchParams<'a> {
-        let wanted = Wanted {
+        let wanted = FetchParams {
             max_bytes: wanted.max_bytes.min(self.limits.max_bytes as i32),
             ..*wanted
         };
@@ -360,7 +362,7 @@ impl Fetch {
     fn read_one(
         &self,
         partition: &Arc<Partition>,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         max_bytes: usize,
         min_one_batch: bool,
         pass: Pass<'_>,
@@ -486,7 +488,7 @@ impl Fetch {
     }
 
     /// The partitions of the plan that are here.
-    fn served(&self) -> impl Iterator<Item = (&PartitionKey, &Wanted, &Arc<Partition>)> {
+    fn served(&self) -> impl Iterator<Item = (&PartitionKey, &FetchParams, &Arc<Partition>)> {
         let planned = self.plan.partitions.iter().zip(&self.found);
         planned.filter_map(|((key, wanted), found)| Some((key, wanted, found.as_ref().ok()?)))
     }

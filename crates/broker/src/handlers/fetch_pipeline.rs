@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::FetchRequest;
-use klamm_replica::{Named, SessionRequest};
+use klamm_replica::{PipelineEntry, SessionRequest};
 use tokio::time::Instant;
 
 use crate::handlers::fetch;
@@ -95,7 +95,7 @@ fn arrival(
     for (((key, wanted), found), on_wire) in positions.into_iter().zip(found).zip(on_wire) {
         partitions.push(NamedPartition {
             key,
-            named: Named {
+            named: PipelineEntry {
                 wanted,
                 run: on_wire.klamm_run,
                 is_stepwise: on_wire.klamm_is_stepwise,

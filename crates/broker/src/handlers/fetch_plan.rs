@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_protocol::messages::fetch_request::FetchRequest;
 use klamm_protocol::{ApiKey, ErrorCode};
-use klamm_replica::{FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
+use klamm_replica::{FetchParams, FetchPlan, PartitionKey, SessionRequest, TopicKey};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
@@ -75,7 +75,7 @@ pub(super) fn session_request(
     for topic in &request.topics {
         let topic_key = key(topic.topic_id, &topic.topic);
         for partition in &topic.partitions {
-            let wanted = Wanted {
+            let wanted = FetchParams {
                 fetch_offset: partition.fetch_offset,
                 max_bytes: partition.partition_max_bytes,
                 current_leader_epoch: partition.current_leader_epoch,
@@ -145,7 +145,7 @@ pub(super) fn find_all(
     broker: &Broker,
     peer: &Peer,
     reader: Reader,
-    planned: &[(PartitionKey, Wanted)],
+    planned: &[(PartitionKey, FetchParams)],
 ) -> Vec<PartitionLookup> {
     let is_guarded = broker.security().authorizer().is_some();
     let may = |operation, resource: Resource<'_>| {

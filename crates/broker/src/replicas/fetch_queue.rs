@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_protocol::messages::fetch_response::{KlammOffer, KlammRun};
-use klamm_replica::{EpochEnd, Named, PartitionKey, Pipeline, SessionChanges, Wanted};
+use klamm_replica::{EpochEnd, FetchParams, PartitionKey, Pipeline, PipelineEntry, SessionChanges};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -72,7 +72,7 @@ pub(crate) struct Arrival {
 /// A partition that a fetch names.
 pub(crate) struct NamedPartition {
     pub(crate) key: PartitionKey,
-    pub(crate) named: Named,
+    pub(crate) named: PipelineEntry,
     /// The local replica. `None` if its lookup failed or the session is outdated. The position is not counted then.
     pub(crate) partition: Option<Arc<Partition>>,
 }
@@ -223,7 +223,7 @@ impl Turn {
     /// If the window is full, it removes all.
     pub(crate) fn continue_runs(
         &mut self,
-        planned: &mut Vec<(PartitionKey, Wanted)>,
+        planned: &mut Vec<(PartitionKey, FetchParams)>,
         session: Option<&SessionFetch>,
     ) {
         self.is_planned = true;
@@ -248,7 +248,7 @@ impl Turn {
         &self,
         replicas: &Replicas,
         reader: Reader,
-        served: impl Iterator<Item = (&'p PartitionKey, &'p Wanted, &'p Arc<Partition>)>,
+        served: impl Iterator<Item = (&'p PartitionKey, &'p FetchParams, &'p Arc<Partition>)>,
     ) {
         let mut state = self.queue.state.lock();
         for (key, wanted, partition) in served {
@@ -265,7 +265,7 @@ impl Turn {
     pub(crate) fn note_partition(
         &self,
         key: &PartitionKey,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         partition: Option<&Arc<Partition>>,
         fetched: &FetchedPartition,
     ) -> KlammRun {
@@ -301,7 +301,7 @@ impl Turn {
         &self,
         session: &SessionFetch,
         key: &PartitionKey,
-        wanted: Wanted,
+        wanted: FetchParams,
     ) {
         let is_taken = self
             .queue
@@ -351,7 +351,7 @@ fn count(
     replicas: &Replicas,
     partition: &Arc<Partition>,
     reader: Reader,
-    wanted: &Wanted,
+    wanted: &FetchParams,
     sent_end_offset: Option<i64>,
 ) {
     if let Some(proposal) = partition

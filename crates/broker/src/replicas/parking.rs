@@ -16,7 +16,8 @@ use std::task::{Wake, Waker};
 use foldhash::fast::RandomState;
 use klamm_protocol::ErrorCode;
 use klamm_replica::{
-    FetchPlan, FetchSession, PartitionAnswer, PartitionKey, SessionRank, SessionRequest, Wanted,
+    FetchParams, FetchPlan, FetchSession, PartitionAnswer, PartitionKey, SessionRank,
+    SessionRequest,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -306,7 +307,7 @@ impl Changes {
 
 impl SessionPartitions {
     /// Ends the watch on a spot. Returns its partition, unless the plans include that already.
-    fn unpark(&mut self, spot: Spot) -> Option<(PartitionKey, Wanted)> {
+    fn unpark(&mut self, spot: Spot) -> Option<(PartitionKey, FetchParams)> {
         let (key, _) = self.by_spot.remove(&spot)?;
         self.spots.remove(&key);
         let wanted = self.machine.unpark(&key)?;
@@ -341,7 +342,7 @@ impl SessionFetch {
     }
 
     /// Unparks the partitions that have changed, and returns them.
-    pub(crate) fn take_changed(&self) -> Vec<(PartitionKey, Wanted)> {
+    pub(crate) fn take_changed(&self) -> Vec<(PartitionKey, FetchParams)> {
         let mut partitions = self.session.partitions.lock();
         let spots = match self.session.changes.lock() {
             mut changes if self.is_latest(&changes) => std::mem::take(&mut changes.spots),
@@ -354,7 +355,7 @@ impl SessionFetch {
     }
 
     /// Changes what is wanted of a partition of the session, without a new plan.
-    pub(super) fn set_wanted(&self, key: &PartitionKey, wanted: Wanted) {
+    pub(super) fn set_wanted(&self, key: &PartitionKey, wanted: FetchParams) {
         self.session
             .partitions
             .lock()
@@ -371,7 +372,7 @@ impl SessionFetch {
     pub(crate) fn park<'p>(
         &self,
         replicas: &Replicas,
-        idle: impl Iterator<Item = (&'p PartitionKey, &'p Wanted, &'p Arc<Partition>)>,
+        idle: impl Iterator<Item = (&'p PartitionKey, &'p FetchParams, &'p Arc<Partition>)>,
     ) {
         // A partition stays parked for one to two spans. Two eighths are the quarter that the module's head promises.
         let span_ms = match self.reader {

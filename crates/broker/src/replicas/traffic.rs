@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use klamm_protocol::Uuid;
-use klamm_replica::relay::Produced;
+use klamm_replica::relay::ProducedBytes;
 use parking_lot::Mutex;
 
 use crate::node::Distance;
@@ -74,8 +74,8 @@ impl Traffic {
     }
 
     /// Returns all that producers have written so far.
-    pub(crate) fn produced(&self) -> Produced {
-        Produced {
+    pub(crate) fn produced(&self) -> ProducedBytes {
+        ProducedBytes {
             bytes: self.bytes_in.load(Relaxed),
             late_bytes: self.late_bytes_in.load(Relaxed),
         }

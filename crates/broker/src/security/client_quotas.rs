@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use arc_swap::ArcSwap;
 use klamm_config::SecurityConfig;
 use klamm_metadata::security::ClientQuotasImage;
-use klamm_security::quota::{Applied, Ledger, QuotaTable, Rate, TokenBucket, Windows};
+use klamm_security::quota::{AppliedQuota, Ledger, QuotaTable, Rate, TokenBucket, Windows};
 use parking_lot::Mutex;
 
 use super::connection_rates::ConnectionRates;
@@ -133,7 +133,7 @@ impl Security {
         let quotas = &self.quotas;
         let tables = quotas.tables.load();
         let table = Some(&tables[quota as usize]).filter(|table| !table.is_empty())?;
-        let Applied { limit, shared_by } =
+        let AppliedQuota { limit, shared_by } =
             table.find(&peer.session.client().principal.name, client_id);
         let limit = limit?;
 

@@ -35,12 +35,12 @@ struct ChangingListeners {
     wanted: NodeConfig,
     /// Why the stored listeners are ignored.
     conflict: Option<String>,
-    open: Vec<Open>,
+    open: Vec<OpenListener>,
     /// Why wanted listeners are not open, so that each reason is told once.
     failures: BTreeSet<String>,
 }
 
-struct Open {
+struct OpenListener {
     listener: Listener,
     address: SocketAddr,
     accepting: AcceptorHandle,
@@ -222,7 +222,7 @@ impl ChangingListeners {
     }
 
     fn accept(&mut self, listener: &Listener, socket: Socket) {
-        self.open.push(Open {
+        self.open.push(OpenListener {
             listener: listener.clone(),
             address: socket.address,
             accepting: socket.accept_until_closed(&self.broker),

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_config::{BrokerConfig, Layers, NodeConfig};
 use klamm_controller::ControllerConfig;
 use klamm_log::remote::RemoteStore;
@@ -121,7 +121,7 @@ impl From<MetadataLogError> for StartError {
 ///
 /// # Errors
 /// Returns the reason why the broker cannot start. Trying again loses nothing on disk.
-pub async fn start(loaded: Loaded, environment: Environment) -> Result<Server, StartError> {
+pub async fn start(loaded: LoadedConfig, environment: Environment) -> Result<Server, StartError> {
     start_with_store(loaded, environment, None).await
 }
 
@@ -130,7 +130,7 @@ pub async fn start(loaded: Loaded, environment: Environment) -> Result<Server, S
 /// # Errors
 /// As [`start`].
 pub async fn start_with_store(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     environment: Environment,
     store: Option<Arc<dyn RemoteStore>>,
 ) -> Result<Server, StartError> {
@@ -142,12 +142,12 @@ pub async fn start_with_store(
 /// # Errors
 /// As [`start`].
 pub async fn start_with_progress(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     environment: Environment,
     store: Option<Arc<dyn RemoteStore>>,
     progress: Arc<StartProgress>,
 ) -> Result<Server, StartError> {
-    let Loaded {
+    let LoadedConfig {
         mut layers,
         node,
         broker: config,

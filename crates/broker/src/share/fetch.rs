@@ -7,7 +7,7 @@ use std::sync::Arc;
 use klamm_log::disk::without_waiting;
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
-use klamm_replica::Wanted;
+use klamm_replica::FetchParams;
 use klamm_replica::share::{
     AcquiredRecords, Acquisition, FetchedBatches, SharePartition, mark_aborted,
 };
@@ -326,8 +326,8 @@ impl SharedPartition {
         }
     }
 
-    pub(super) fn wanted(&self, fetch_offset: i64, bytes_max: usize) -> Wanted {
-        Wanted {
+    pub(super) fn wanted(&self, fetch_offset: i64, bytes_max: usize) -> FetchParams {
+        FetchParams {
             fetch_offset,
             max_bytes: i32::try_from(bytes_max).unwrap_or(i32::MAX),
             current_leader_epoch: self.leader_epoch(),

@@ -1,7 +1,7 @@
 //! A share group's delivery settings: the group's own, or else the broker's.
 
 use klamm_config::{BrokerConfig, IsolationLevel, OffsetReset};
-use klamm_coordinator::Ranged;
+use klamm_coordinator::BoundedSetting;
 use klamm_metadata::MetadataImage;
 use klamm_metadata::features::SHARE_VERSION;
 use klamm_protocol::ErrorCode;
@@ -39,7 +39,8 @@ impl ShareSettings {
         let own =
             stored_settings::of_group(image, group_id).map_err(|_| ErrorCode::INVALID_CONFIG)?;
         // The group's value is clamped to the broker's bounds, which may have changed since it was set.
-        let number = |own, default, min, max| Ranged { default, min, max }.with_override(own);
+        let number =
+            |own, default, min, max| BoundedSetting { default, min, max }.with_override(own);
         let has_dead_letters = image.features.level(SHARE_VERSION.name) >= DEAD_LETTERS_SINCE;
         if own.keeps_dead_letters && !has_dead_letters {
             tracing::error!(

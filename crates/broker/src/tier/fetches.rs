@@ -15,7 +15,7 @@ use klamm_log::remote::{Block, Bytes, StoreError};
 use klamm_metadata::TopicIdPartition;
 use klamm_net::{FileSlice, FileSource};
 use klamm_protocol::ErrorCode;
-use klamm_replica::Wanted;
+use klamm_replica::FetchParams;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader}
 /// The part of a request that concerns one partition.
 pub(crate) struct RemoteFetchParams<'a> {
     /// Its `max_bytes` is the size of the read, and should be the same when the client asks again.
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: FetchParams,
     pub(crate) reader: Reader,
     /// The bytes left in the response; `None` if it is empty and takes a batch of any size.
     pub(crate) room: Option<usize>,
@@ -128,7 +128,7 @@ impl RemoteFetchParams<'_> {
             // Compaction has left the store no batch for this fetch, so it goes on after the gap. An epoch of -1 skips
             // the check for divergence, which was meant for the original offset.
             Some(Outcome::NothingBelow(fetch_offset)) => {
-                let wanted = Wanted {
+                let wanted = FetchParams {
                     fetch_offset,
                     last_fetched_epoch: -1,
                     ..self.wanted
@@ -213,7 +213,7 @@ impl Tier {
         // The request goes on in the local log, and would lose this outcome if it had to wait for the disk there. So
         // the same fetch is made here first, only to fill the page cache.
         if let Outcome::NothingBelow(fetch_offset) = outcome {
-            let wanted = Wanted {
+            let wanted = FetchParams {
                 fetch_offset,
                 max_bytes: key.bytes_max,
                 current_leader_epoch: key.leader_epoch,

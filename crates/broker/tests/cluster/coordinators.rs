@@ -17,7 +17,7 @@ use klamm_protocol::messages::{
     OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
 };
 
-use crate::cluster::replicated::Replicated;
+use crate::cluster::replicated::ReplicatedTopic;
 
 pub(crate) fn coordinator(cluster: &Cluster, by: i32) -> i32 {
     let request = FindCoordinatorRequest {
@@ -104,7 +104,7 @@ fn librdkafka_gets_its_offsets_from_a_broker_that_is_about_to_coordinate_them() 
 
 #[test]
 fn committed_offsets_outlive_their_coordinator() {
-    let mut replicated = Replicated::new("1");
+    let mut replicated = ReplicatedTopic::new("1");
     replicated.produce_until_acknowledged(1, "a");
     until("there is a coordinator", || {
         coordinator(&replicated.cluster, 1) > 0
@@ -139,7 +139,7 @@ fn committed_offsets_outlive_their_coordinator() {
 
 #[test]
 fn a_streams_member_learns_why_its_internal_topic_is_not_created() {
-    let cluster = Replicated::new("1").cluster;
+    let cluster = ReplicatedTopic::new("1").cluster;
     let mut request = StreamsGroupHeartbeatRequest {
         group_id: "g".into(),
         member_id: "m".into(),

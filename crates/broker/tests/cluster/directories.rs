@@ -14,7 +14,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
-use crate::cluster::replicated::{ALL, Replicated};
+use crate::cluster::replicated::{ALL, ReplicatedTopic};
 
 const TWO_DISKS: &[&str] = &["metadata.log.dir=/metadata", "log.dirs=/first,/second"];
 const OPERATIONS: [Operation; 7] = [
@@ -72,7 +72,7 @@ fn state(cluster: &Cluster, by: i32, topic: &str) -> (i32, Vec<i32>, Vec<i32>) {
 
 #[test]
 fn a_failed_disk_takes_its_replicas_and_nothing_else() {
-    let mut replicated = Replicated::with(TWO_DISKS, "2");
+    let mut replicated = ReplicatedTopic::with(TWO_DISKS, "2");
     replicated.produce_until_acknowledged(1, "before");
     replicated.settles();
     let victim = replicated.leader(1);
@@ -127,7 +127,7 @@ fn a_failed_disk_takes_its_replicas_and_nothing_else() {
 fn a_follower_whose_disk_failed_leaves_the_isr_and_comes_back_with_a_new_one() {
     // A write that waits for the lost replica to lag is never acknowledged in this test.
     let settings = [TWO_DISKS, &["replica.lag.time.max.ms=3600000"]].concat();
-    let mut replicated = Replicated::with(&settings, "2");
+    let mut replicated = ReplicatedTopic::with(&settings, "2");
     replicated.produce_until_acknowledged(1, "before");
     replicated.settles();
     let leader = replicated.leader(1);
@@ -236,7 +236,7 @@ fn a_disk_that_fails_after_an_upgrade_is_noted() {
 
 #[test]
 fn a_broker_without_a_disk_stops() {
-    let mut replicated = Replicated::with(TWO_DISKS, "2");
+    let mut replicated = ReplicatedTopic::with(TWO_DISKS, "2");
     replicated.produce_until_acknowledged(1, "before");
     let victim = replicated.leader(1);
     for folder in ["/first/", "/second/"] {

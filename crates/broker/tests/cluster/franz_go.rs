@@ -9,7 +9,7 @@ use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::{FetchRequest, MetadataRequest};
 
-use crate::cluster::replicated::Replicated;
+use crate::cluster::replicated::ReplicatedTopic;
 
 const LONG_SESSION: &str = "broker.session.timeout.ms=600000";
 
@@ -112,7 +112,7 @@ fn a_broker_that_is_cut_off_resets_the_connection_of_franz_go_and_answers_others
 
 #[test]
 fn a_fetch_with_an_old_leader_epoch_sends_franz_go_to_the_new_leader() {
-    let mut topic = Replicated::new("1");
+    let mut topic = ReplicatedTopic::new("1");
     let old_leader = topic.leader(1);
     let witness = old_leader % 3 + 1;
     topic.cluster.stop(old_leader);

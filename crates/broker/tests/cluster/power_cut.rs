@@ -9,7 +9,7 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest};
 
 use crate::cluster::coordinators::{commit, committed, coordinator};
-use crate::cluster::replicated::{ALL, Replicated};
+use crate::cluster::replicated::{ALL, ReplicatedTopic};
 use crate::cluster::transactions::accepted;
 
 const NODES: [i32; 3] = [1, 2, 3];
@@ -61,7 +61,7 @@ fn new_records_follow_the_offsets_that_all_replicas_have_lost() {
         "replica.high.watermark.checkpoint.interval.ms=100",
         "log.retention.ms=-1",
     ];
-    let mut replicated = Replicated::with(&settings, "2");
+    let mut replicated = ReplicatedTopic::with(&settings, "2");
     replicated.produce_until_acknowledged(1, "kept");
     replicated.settles();
     let (_, kept_bytes) = replicated.read(1);

@@ -15,19 +15,19 @@ pub(crate) const ALL: i16 = -1;
 pub(crate) const LEADER: i16 = 1;
 
 /// A topic of one partition on three nodes.
-pub(crate) struct Replicated {
+pub(crate) struct ReplicatedTopic {
     pub(crate) cluster: Cluster,
     topic_id: Uuid,
 }
 
 /// Who leads, and who is in sync, as a node knows it.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Seen {
+pub(crate) struct LeaderAndIsr {
     pub(crate) leader: i32,
     pub(crate) isr: BTreeSet<i32>,
 }
 
-impl Replicated {
+impl ReplicatedTopic {
     pub(crate) fn new(min_insync_replicas: &'static str) -> Self {
         Self::with(&[], min_insync_replicas)
     }
@@ -72,7 +72,7 @@ impl Replicated {
         replicated
     }
 
-    pub(crate) fn seen(&self, by: i32) -> Option<Seen> {
+    pub(crate) fn seen(&self, by: i32) -> Option<LeaderAndIsr> {
         let metadata = self.cluster.metadata(by);
         let topic = metadata
             .topics
@@ -83,7 +83,7 @@ impl Replicated {
             .iter()
             .find(|partition| partition.partition_index == 0)?;
         let isr = partition.isr_nodes.iter().copied().collect();
-        Some(Seen {
+        Some(LeaderAndIsr {
             leader: partition.leader_id,
             isr,
         })

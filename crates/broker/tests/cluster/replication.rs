@@ -14,11 +14,11 @@ use klamm_protocol::messages::{
     AlterPartitionReassignmentsRequest, DeleteRecordsRequest, UnregisterBrokerRequest,
 };
 
-use crate::cluster::replicated::{ALL, LEADER, Replicated};
+use crate::cluster::replicated::{ALL, LEADER, ReplicatedTopic};
 
 #[test]
 fn acknowledged_records_outlive_their_leader() {
-    let mut replicated = Replicated::new("2");
+    let mut replicated = ReplicatedTopic::new("2");
     let mut expected: Vec<String> = (0..50).map(|n| format!("before {n}")).collect();
     for value in &expected {
         replicated.produce_until_acknowledged(1, value);
@@ -49,7 +49,7 @@ fn acknowledged_records_outlive_their_leader() {
 
 /// Kills the leader with records that the followers have not fetched yet. Returns it, and one of those that
 /// are left.
-fn leader_dies_ahead(replicated: &mut Replicated) -> (i32, i32) {
+fn leader_dies_ahead(replicated: &mut ReplicatedTopic) -> (i32, i32) {
     replicated.produce_until_acknowledged(1, "everywhere");
     replicated.settles();
     let old = replicated.leader(1);
@@ -71,7 +71,7 @@ fn leader_dies_ahead(replicated: &mut Replicated) -> (i32, i32) {
 /// back.
 #[test]
 fn a_leader_that_comes_back_follows_the_new_one() {
-    let mut replicated = Replicated::new("1");
+    let mut replicated = ReplicatedTopic::new("1");
     let (old, witness) = leader_dies_ahead(&mut replicated);
     replicated.produce_until_acknowledged(witness, "without it");
     replicated.cluster.start_all(&[old]);
@@ -88,7 +88,7 @@ fn a_leader_that_comes_back_follows_the_new_one() {
 
 #[test]
 fn too_few_replicas_take_no_records_that_all_are_to_have() {
-    let mut replicated = Replicated::new("3");
+    let mut replicated = ReplicatedTopic::new("3");
     replicated.produce_until_acknowledged(1, "with all");
     let leader = replicated.leader(1);
     let killed = leader % 3 + 1;
@@ -121,7 +121,7 @@ fn too_few_replicas_take_no_records_that_all_are_to_have() {
 
 #[test]
 fn a_replica_that_is_not_wanted_leaves_and_comes_again() {
-    let replicated = Replicated::new("1");
+    let replicated = ReplicatedTopic::new("1");
     replicated.produce_until_acknowledged(1, "before");
     replicated.settles();
     for replicas in [vec![2, 3], vec![1], vec![1, 2, 3]] {
@@ -149,7 +149,7 @@ fn a_replica_that_is_not_wanted_leaves_and_comes_again() {
 }
 
 /// Puts the partition on these nodes, and waits until every node knows that it is there.
-pub(crate) fn reassign(replicated: &Replicated, replicas: &[i32]) {
+pub(crate) fn reassign(replicated: &ReplicatedTopic, replicas: &[i32]) {
     let partition = ReassignablePartition {
         replicas: Some(replicas.to_vec()),
         ..Default::default()
@@ -178,7 +178,7 @@ pub(crate) fn reassign(replicated: &Replicated, replicas: &[i32]) {
 
 #[test]
 fn consumers_are_sent_to_a_replica_in_their_rack() {
-    let replicated = Replicated::new("1");
+    let replicated = ReplicatedTopic::new("1");
     replicated.produce_until_acknowledged(1, "a");
     replicated.settles();
     let leader = replicated.leader(1);
@@ -208,7 +208,7 @@ fn consumers_are_sent_to_a_replica_in_their_rack() {
 
 #[test]
 fn deleted_records_are_deleted_everywhere() {
-    let replicated = Replicated::new("1");
+    let replicated = ReplicatedTopic::new("1");
     for n in 0..5 {
         replicated.produce_until_acknowledged(1, &n.to_string());
     }
@@ -231,7 +231,7 @@ fn a_partition_among_many_idle_ones_is_replicated_when_it_changes() {
         "replica.lag.time.max.ms=36000000",
         "replica.fetch.wait.max.ms=20",
     ];
-    let mut replicated = Replicated::among(270, &set, "2");
+    let mut replicated = ReplicatedTopic::among(270, &set, "2");
     for n in 0..5 {
         replicated.produce_until_acknowledged(1, &n.to_string());
         replicated.settles();
@@ -255,7 +255,7 @@ fn a_partition_among_many_idle_ones_is_replicated_when_it_changes() {
 }
 
 /// Has the records before an offset deleted, when they are committed.
-fn delete_records(replicated: &Replicated, witness: i32, offset: i64) {
+fn delete_records(replicated: &ReplicatedTopic, witness: i32, offset: i64) {
     let leader = replicated.leader(witness);
     until("they are committed", || {
         replicated.fetch(leader, 0, "").high_watermark >= offset
@@ -284,7 +284,7 @@ fn delete_records(replicated: &Replicated, witness: i32, offset: i64) {
 /// start.
 #[test]
 fn a_new_replica_begins_in_the_middle_of_a_batch() {
-    let replicated = Replicated::new("1");
+    let replicated = ReplicatedTopic::new("1");
     let values: Vec<String> = (0..5).map(|n| n.to_string()).collect();
     replicated
         .produce(replicated.leader(1), ALL, &values)
@@ -309,7 +309,7 @@ fn a_new_replica_begins_in_the_middle_of_a_batch() {
 /// The same for one that has records of another history there: they are deleted, or go.
 #[test]
 fn a_diverged_replica_goes_on_in_the_middle_of_a_batch() {
-    let mut replicated = Replicated::new("1");
+    let mut replicated = ReplicatedTopic::new("1");
     let (old, witness) = leader_dies_ahead(&mut replicated);
     let new = replicated.leader(witness);
     let values: Vec<String> = (0..30).map(|n| n.to_string()).collect();
@@ -333,7 +333,7 @@ fn a_diverged_replica_goes_on_in_the_middle_of_a_batch() {
 /// It is alive, and the lead that it had goes to another one while the metadata does not know it.
 #[test]
 fn a_leader_that_was_unregistered_follows_when_it_is_registered_again() {
-    let replicated = Replicated::new("1");
+    let replicated = ReplicatedTopic::new("1");
     replicated.produce_until_acknowledged(1, "a");
     let old = replicated.leader(1);
     let request = UnregisterBrokerRequest { broker_id: old };

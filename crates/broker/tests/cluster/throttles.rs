@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use klamm_harness::in_process::Resource;
 use klamm_protocol::ErrorCode;
 
-use crate::cluster::replicated::{ALL, LEADER, Replicated};
+use crate::cluster::replicated::{ALL, LEADER, ReplicatedTopic};
 use crate::cluster::replication::reassign;
 
 /// Bytes a second.
@@ -14,8 +14,8 @@ const RECORD_BYTES: usize = 900_000;
 const RECORDS: usize = 5;
 
 /// A topic of which only one broker has the records, as many as two seconds of the rate.
-fn with_one_replica() -> (Replicated, i32) {
-    let replicated = Replicated::new("1");
+fn with_one_replica() -> (ReplicatedTopic, i32) {
+    let replicated = ReplicatedTopic::new("1");
     replicated.produce_until_acknowledged(1, "everywhere");
     replicated.settles();
     let leader = replicated.leader(1);
@@ -29,7 +29,7 @@ fn with_one_replica() -> (Replicated, i32) {
 }
 
 fn set(
-    replicated: &Replicated,
+    replicated: &ReplicatedTopic,
     resource: Resource<'_>,
     name: &'static str,
     value: Option<&'static str>,
@@ -42,7 +42,7 @@ fn set(
 }
 
 /// How long the others take to get what one has.
-fn time_to_replicate(replicated: &Replicated, leader: i32) -> Duration {
+fn time_to_replicate(replicated: &ReplicatedTopic, leader: i32) -> Duration {
     let began = Instant::now();
     let others = (1..=3).filter(|id| *id != leader);
     let replicas: Vec<i32> = [leader].into_iter().chain(others).collect();

@@ -8,7 +8,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Request};
 use klamm_records::{BatchBuilder, NewRecord};
 
-use crate::cluster::replicated::Replicated;
+use crate::cluster::replicated::ReplicatedTopic;
 
 /// Asks the running nodes until one accepts the request. Returns that node and its answer.
 pub(crate) fn accepted<R: Request>(
@@ -76,7 +76,7 @@ fn every_replica_hides_a_transaction_until_the_next_coordinator_aborts_it() {
         "transaction.state.log.replication.factor=3",
         "log.retention.ms=-1",
     ];
-    let mut cluster = Replicated::with(&settings, "2").cluster;
+    let mut cluster = ReplicatedTopic::with(&settings, "2").cluster;
     let find = FindCoordinatorRequest {
         key: "id".into(),
         key_type: 1,

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::golden::layout::Layouts;
 
 /// A request whose answer has not been read.
-struct Unanswered {
+struct InFlightRequest {
     api: String,
     version: i16,
     correlation_id: i32,
@@ -22,7 +22,7 @@ pub(crate) struct Connection<'a> {
     stream: TcpStream,
     client_id: String,
     sent: i32,
-    unanswered: VecDeque<Unanswered>,
+    unanswered: VecDeque<InFlightRequest>,
 }
 
 impl<'a> Connection<'a> {
@@ -48,7 +48,7 @@ impl<'a> Connection<'a> {
         });
         written.unwrap();
         self.stream.write_all(writer.as_bytes()).unwrap();
-        self.unanswered.push_back(Unanswered {
+        self.unanswered.push_back(InFlightRequest {
             api: api.to_owned(),
             version,
             correlation_id: self.sent,

@@ -11,13 +11,13 @@ use crate::golden::samples::{Sample, served};
 use crate::golden::steps::{self, assert_no_error};
 
 /// A node with the topic `t`, whose quotas are measured over 100 seconds.
-struct Throttling<'a> {
+struct QuotaNode<'a> {
     node: Node,
     layouts: &'a Layouts,
     admin: Connection<'a>,
 }
 
-impl<'a> Throttling<'a> {
+impl<'a> QuotaNode<'a> {
     fn start(layouts: &'a Layouts, (kind, name): (&str, &str), quota: &str, value: f64) -> Self {
         let node = node::start("quotas", layouts);
         let mut admin = Connection::open(node.address(PLAINTEXT), "admin", layouts);
@@ -57,7 +57,7 @@ fn produce(bytes: usize) -> Value {
 #[test]
 fn a_producer_over_its_quota_is_throttled_and_others_are_not() {
     let layouts = Layouts::load();
-    let mut it = Throttling::start(&layouts, LIMITED, "producer_byte_rate", 1.0);
+    let mut it = QuotaNode::start(&layouts, LIMITED, "producer_byte_rate", 1.0);
     assert!(!is_throttled(&it.call("Produce", 12, &produce(10))));
     let over = it.call("Produce", 12, &produce(5000));
     assert_no_error(&over);
@@ -68,7 +68,7 @@ fn a_producer_over_its_quota_is_throttled_and_others_are_not() {
 #[test]
 fn a_consumer_over_its_quota_gets_no_records_on_a_new_connection() {
     let layouts = Layouts::load();
-    let mut it = Throttling::start(&layouts, LIMITED, "consumer_byte_rate", 1.0);
+    let mut it = QuotaNode::start(&layouts, LIMITED, "consumer_byte_rate", 1.0);
     (0..3).for_each(|_| assert_no_error(&it.admin.call("Produce", 12, &produce(5000))));
     let fetch = json!({"Topics": [{"Topic": "t", "Partitions": [{"PartitionMaxBytes": 100_000}]}]});
     let seen = |answer: Value| {
@@ -88,7 +88,7 @@ fn a_consumer_over_its_quota_gets_no_records_on_a_new_connection() {
 #[test]
 fn mutations_count_for_valid_topics_and_stop_all_three_requests() {
     let layouts = Layouts::load();
-    let it = Throttling::start(&layouts, LIMITED, "controller_mutation_rate", 0.001);
+    let it = QuotaNode::start(&layouts, LIMITED, "controller_mutation_rate", 0.001);
     let create = |name: &str| json!({"Topics": [{"Name": name, "NumPartitions": 3, "ReplicationFactor": 1}]});
     assert_eq!(
         it.call("CreateTopics", 7, &create("t"))["Topics"][0]["ErrorCode"],
@@ -116,7 +116,7 @@ fn mutations_count_for_valid_topics_and_stop_all_three_requests() {
 #[test]
 fn every_response_with_a_throttle_time_reports_the_request_quota() {
     let layouts = Layouts::load();
-    let mut it = Throttling::start(&layouts, LIMITED, "request_percentage", 1e-12);
+    let mut it = QuotaNode::start(&layouts, LIMITED, "request_percentage", 1e-12);
     let sample = Sample {
         name: "no such name",
         topic_id: &json!("AAAAAAAAAAAAAAAAAAABAQ"),
@@ -139,7 +139,7 @@ fn every_response_with_a_throttle_time_reports_the_request_quota() {
 #[test]
 fn an_address_that_connects_too_often_is_turned_away() {
     let layouts = Layouts::load();
-    let mut it = Throttling::start(
+    let mut it = QuotaNode::start(
         &layouts,
         ("ip", "127.0.0.1"),
         "connection_creation_rate",

@@ -8,7 +8,7 @@ use klamm_protocol::messages::list_offsets_request::{
 use klamm_random::Random;
 use klamm_records::{BatchBuilder, Compression, DecompressLimits, NewRecord, batches};
 
-use crate::running::{Running, fetch, golden_batches, peak_growth, seal};
+use crate::running::{RunningBroker, fetch, golden_batches, peak_growth, seal};
 
 /// The header's fields behind the CRC, and those in front that it does not cover.
 const FIELDS: [(usize, usize); 13] = [
@@ -73,7 +73,7 @@ fn check_readable(client: &mut Client, offset: i64, what: &str) -> i64 {
 
 #[test]
 fn a_changed_header_is_refused_or_harmless() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let mut client = running.node.client();
     for (name, batch) in golden_batches() {
         assert!(
@@ -106,7 +106,7 @@ fn a_changed_header_is_refused_or_harmless() {
 
 #[test]
 fn a_changed_body_is_refused_or_readable() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let mut client = running.node.client();
     let mut random = Random::new(7);
     for (name, batch) in golden_batches() {
@@ -129,7 +129,7 @@ fn a_changed_body_is_refused_or_readable() {
 
 #[test]
 fn what_is_not_one_whole_batch_is_refused() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let mut client = running.node.client();
     for (name, batch) in golden_batches() {
         for length in 0..batch.len() {
@@ -154,7 +154,7 @@ fn what_is_not_one_whole_batch_is_refused() {
 
 #[test]
 fn a_batch_that_would_decompress_without_end_is_bounded() {
-    let running = Running::start(&["max.decompressed.message.bytes=1000000"]);
+    let running = RunningBroker::start(&["max.decompressed.message.bytes=1000000"]);
     let mut client = running.node.client();
     let before = crate::running::resident_bytes();
     for bomb in bombs() {
@@ -167,7 +167,7 @@ fn a_batch_that_would_decompress_without_end_is_bounded() {
 
 #[test]
 fn a_search_by_time_takes_no_memory_for_a_large_record() {
-    let running = Running::start_alone(&["log.retention.ms=-1"]);
+    let running = RunningBroker::start_alone(&["log.retention.ms=-1"]);
     let mut client = running.node.client();
     let mut builder = BatchBuilder::new(0).codec(Compression::Zstd);
     for (timestamp, size) in [(1000, 200 << 20), (2000, 1)] {

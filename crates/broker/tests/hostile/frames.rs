@@ -5,7 +5,7 @@ use std::io::Write;
 use klamm_harness::in_process::{framed, read_frame};
 use klamm_random::Random;
 
-use crate::running::{Reaction, Running, golden_request, reaction, resident_bytes};
+use crate::running::{Reaction, RunningBroker, golden_request, reaction, resident_bytes};
 
 /// Requests with every kind of field.
 const REQUESTS: [(&str, i16); 7] = [
@@ -20,7 +20,7 @@ const REQUESTS: [(&str, i16); 7] = [
 
 #[test]
 fn sizes_that_no_frame_has_close_the_connection() {
-    let running = Running::start(&["socket.request.max.bytes=100000"]);
+    let running = RunningBroker::start(&["socket.request.max.bytes=100000"]);
     for size in [-1, i32::MIN, i32::MAX, 100_001] {
         let bytes = [&size.to_be_bytes()[..], &[0; 100]].concat();
         assert_eq!(
@@ -41,7 +41,7 @@ fn sizes_that_no_frame_has_close_the_connection() {
 
 #[test]
 fn random_bytes_are_no_danger() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let mut random = Random::new(1);
     for round in 0..400 {
         let length = random.index(2000);
@@ -59,7 +59,7 @@ fn random_bytes_are_no_danger() {
 
 #[test]
 fn a_request_cut_anywhere_closes_the_connection() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     for (file, version) in REQUESTS {
         let request = golden_request(file, version);
         for length in 0..request.len() {
@@ -82,7 +82,7 @@ fn a_request_cut_anywhere_closes_the_connection() {
 
 #[test]
 fn lengths_inside_a_request_allocate_nothing() {
-    let running = Running::start_alone(&[]);
+    let running = RunningBroker::start_alone(&[]);
     for (file, version) in REQUESTS {
         let request = golden_request(file, version);
         let before = resident_bytes();
@@ -107,7 +107,7 @@ fn lengths_inside_a_request_allocate_nothing() {
 
 #[test]
 fn what_is_not_served_closes_the_connection() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let metadata = golden_request("03-Metadata", 12);
     for (key, version) in [
         (-1, 0),
@@ -143,7 +143,7 @@ fn what_is_not_served_closes_the_connection() {
 
 #[test]
 fn a_bad_request_takes_only_itself_down() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let metadata = framed(&golden_request("03-Metadata", 12));
     let mut stream = running.connect();
     // The first is answered although the second ends the connection.

@@ -18,7 +18,7 @@ use klamm_protocol::{REQUEST_WEIGHT_MAX, STRING_BYTES_MAX, Uuid};
 use klamm_records::{BatchBuilder, Codec, Compression, NewRecord};
 
 use crate::extremes::{self, Extreme, Sample};
-use crate::running::{Running, resident_bytes};
+use crate::running::{RunningBroker, resident_bytes};
 use crate::schema::Message;
 
 /// Enough to show work that grows faster than the request, and more than a worker takes.
@@ -50,7 +50,7 @@ fn every_api_bears_its_arrays_and_strings_at_their_limits() {
         std::env::var("KLAMM_LIMITS_ELEMENTS").map_or(ELEMENTS, |text| text.parse().unwrap());
     let folder = std::env::var_os("KLAMM_LIMITS_FOLDER").map(PathBuf::from);
     let settings = [&SETTINGS[..], &[WITH_RIGHTS]].concat();
-    let mut running = Running::start_alone_in(folder, &settings);
+    let mut running = RunningBroker::start_alone_in(folder, &settings);
     let topics = running
         .node
         .ask(
@@ -108,7 +108,7 @@ fn restart(node: &mut Node, rights: &str) {
 }
 
 /// Waits until the coordinators have replayed their logs, and returns how many groups there are.
-fn loaded_groups(running: &Running) -> usize {
+fn loaded_groups(running: &RunningBroker) -> usize {
     let mut client = running.node.client();
     until("the coordinators have loaded", || {
         let groups = client.ask(&ListGroupsRequest::default(), 4);
@@ -251,7 +251,7 @@ fn peak_resident_bytes() -> usize {
 
 #[test]
 fn a_string_that_kafka_would_not_read_closes_the_connection() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let requests = extremes::requests();
     let message = requests
         .iter()
@@ -280,7 +280,7 @@ fn a_string_that_kafka_would_not_read_closes_the_connection() {
 
 #[test]
 fn records_that_inflate_to_much_are_checked_off_the_worker_and_appended_once() {
-    let running = Running::start_alone(&[]);
+    let running = RunningBroker::start_alone(&[]);
     let mut batch = BatchBuilder::new(0).codec(Codec::new(Compression::Zstd));
     let value = vec![0; 1 << 20];
     (0..200).for_each(|_| {

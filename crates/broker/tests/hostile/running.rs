@@ -24,12 +24,12 @@ enum Beside {
 }
 
 /// A broker in a folder of its own, killed when dropped.
-pub(crate) struct Running {
+pub(crate) struct RunningBroker {
     pub(crate) node: Node,
     _beside: Beside,
 }
 
-impl Running {
+impl RunningBroker {
     /// A broker with these settings and a topic `t` of one partition.
     pub(crate) fn start(settings: &[&str]) -> Self {
         let guard = MEMORY.read().unwrap_or_else(PoisonError::into_inner);

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use klamm_harness::in_process::{Client, PLAINTEXT, framed, read_frame, requests};
 use klamm_harness::waiting::until;
 
-use crate::running::{FETCH_VERSION, Running, golden_batches, golden_request, resident_bytes};
+use crate::running::{
+    FETCH_VERSION, RunningBroker, golden_batches, golden_request, resident_bytes,
+};
 
 /// Writes the same again and again until the other side takes no more, or `bytes_max`; how many bytes it
 /// took.
@@ -35,7 +37,7 @@ fn write_until_stuck(
 fn a_peer_that_never_reads_is_held_back_and_costs_little() {
     const PEERS: usize = 20;
     // The system's own buffers grow to megabytes, which an unoptimised broker takes seconds to fill with answers.
-    let running = Running::start_alone(&["socket.send.buffer.bytes=102400"]);
+    let running = RunningBroker::start_alone(&["socket.send.buffer.bytes=102400"]);
     let mut client = running.node.client();
     let large = golden_batches()
         .into_iter()
@@ -67,7 +69,7 @@ fn a_peer_that_never_reads_is_held_back_and_costs_little() {
 
 #[test]
 fn a_frame_that_is_announced_and_never_sent_costs_little() {
-    let running = Running::start_alone(&[]);
+    let running = RunningBroker::start_alone(&[]);
     let before = resident_bytes();
     let mut peers: Vec<_> = (0..300).map(|_| running.connect()).collect();
     for peer in &mut peers {
@@ -81,7 +83,7 @@ fn a_frame_that_is_announced_and_never_sent_costs_little() {
 
 #[test]
 fn a_request_may_come_a_byte_at_a_time() {
-    let running = Running::start(&[]);
+    let running = RunningBroker::start(&[]);
     let mut stream = running.connect();
     for byte in framed(&golden_request("03-Metadata", 12)) {
         stream.write_all(&[byte]).unwrap();
@@ -93,7 +95,7 @@ fn a_request_may_come_a_byte_at_a_time() {
 
 #[test]
 fn a_connection_without_progress_ends() {
-    let running = Running::start(&["connections.max.idle.ms=300"]);
+    let running = RunningBroker::start(&["connections.max.idle.ms=300"]);
     let whole = framed(&golden_request("03-Metadata", 12));
     for begun in [&[][..], &whole[..2], &whole[..20]] {
         let mut silent = running.connect();
@@ -116,7 +118,7 @@ fn a_connection_without_progress_ends() {
 
 #[test]
 fn thousands_of_connections_are_cheap() {
-    let running = Running::start_alone(&[]);
+    let running = RunningBroker::start_alone(&[]);
     let before = resident_bytes();
     let request = framed(&golden_request("18-ApiVersions", 3));
     let mut peers = Vec::new();
@@ -140,7 +142,7 @@ fn thousands_of_connections_are_cheap() {
 }
 
 /// Whether a new connection is served.
-fn is_served(running: &Running) -> bool {
+fn is_served(running: &RunningBroker) -> bool {
     let mut stream = running.connect();
     let request = framed(&golden_request("18-ApiVersions", 3));
     // A refused one may be closed before or after the request is sent.
@@ -149,7 +151,7 @@ fn is_served(running: &Running) -> bool {
 
 #[test]
 fn connections_beyond_an_addresss_limit_are_refused_and_those_within_are_not_touched() {
-    let running = Running::start(&["max.connections.per.ip=5"]);
+    let running = RunningBroker::start(&["max.connections.per.ip=5"]);
     let request = framed(&golden_request("18-ApiVersions", 3));
     // What this test had open before may take a moment to be gone.
     let served_peer = || {

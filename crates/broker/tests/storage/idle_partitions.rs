@@ -10,7 +10,7 @@ use klamm_protocol::{ErrorCode, Records};
 const TOPICS: [&str; 3] = ["a", "b", "c"];
 
 /// A topic of an answer, its error, and whether it has records.
-type Told = (String, ErrorCode, bool);
+type TopicSummary = (String, ErrorCode, bool);
 
 struct Session {
     id: i32,
@@ -61,7 +61,7 @@ impl Session {
         node: &Node,
         offsets: &[(&'static str, i64)],
         change: impl FnOnce(),
-    ) -> Vec<Told> {
+    ) -> Vec<TopicSummary> {
         let mut client = node.client();
         client.send(&self.request(offsets, i32::MAX), 12);
         change();

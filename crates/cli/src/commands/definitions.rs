@@ -14,7 +14,7 @@ use klamm_operations::topic_rules;
 use klamm_text::encoding::{TextReader, read_file};
 use serde_json::{Value, json};
 
-use self::changes::{Changes, Target, Wanted};
+use self::changes::{Changes, DesiredState, Target};
 pub(crate) use self::stack::Stack;
 use crate::commands::connect::Api;
 use crate::commands::database::export_copies;
@@ -336,7 +336,7 @@ impl Apply {
     }
 
     /// Returns the parts of the file that the options choose.
-    fn wanted(&self) -> Result<Wanted, Failure> {
+    fn wanted(&self) -> Result<DesiredState, Failure> {
         let mut wanted = read(&self.file)?;
         if self.prune && wanted.file.forbids_pruning {
             return Err(Failure::usage(
@@ -384,7 +384,7 @@ impl Apply {
     }
 }
 
-fn read(path: &Path) -> Result<Wanted, Failure> {
+fn read(path: &Path) -> Result<DesiredState, Failure> {
     let text = if path == Path::new("-") {
         io::read_to_string(TextReader::new(io::stdin()))
     } else {
@@ -394,7 +394,7 @@ fn read(path: &Path) -> Result<Wanted, Failure> {
     let text = text.context(|| format!("cannot read {}", path.display()))?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let file = File::parse(&text, &|name| read_file(&folder.join(name)));
-    Ok(Wanted::new(
+    Ok(DesiredState::new(
         file.context(|| path.display().to_string())?,
         folder,
     ))

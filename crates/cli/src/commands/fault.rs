@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use klamm_broker::Server;
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_http::requester::{Method, Options, Request, Requester, Url};
 use klamm_node::faults::{Port, run_with_faults};
 use serde_json::{Value, json};
@@ -381,7 +381,7 @@ fn count_of(count: &Value, noun: &str) -> String {
 
 /// Runs a node as [`start::run_node`] does. With a port, faults are turned on.
 pub(crate) fn run_node(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     port: Option<Port>,
     stop: impl Future<Output = ()> + Send + 'static,
     ready: impl FnOnce(&Server) + Send + 'static,

@@ -3,7 +3,7 @@
 use std::io;
 
 use clap::Args;
-use klamm_config::setting::{Default, Mode, Scope, Setting, Shown, Status};
+use klamm_config::setting::{Default, Mode, Scope, Setting, Status, Visibility};
 use klamm_config::table::{self, SECTIONS, Section};
 use serde_json::{Value, json};
 
@@ -89,7 +89,7 @@ impl Settings {
         section
             .settings
             .iter()
-            .filter(|setting| setting.shown != Shown::Internal && self.is_match(setting))
+            .filter(|setting| setting.shown != Visibility::Internal && self.is_match(setting))
     }
 
     fn is_match(&self, setting: &Setting) -> bool {

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use clap::Args;
 use klamm_broker::Server;
-use klamm_config::load::{LoadError, Loaded, Options};
+use klamm_config::load::{LoadError, LoadedConfig, Options};
 use klamm_node::container;
 use klamm_node::process::{self, supervisor};
 
@@ -66,7 +66,7 @@ impl Start {
     }
 
     /// Loads and checks the settings of the file and the flags. It logs those that have no effect.
-    fn load(&self) -> Result<Loaded, Failure> {
+    fn load(&self) -> Result<LoadedConfig, Failure> {
         let options = Options {
             file: self.config.clone(),
             set: self.set.clone(),
@@ -83,7 +83,7 @@ impl Start {
 
 /// Runs a node with this process's log until `stop`, or until it cannot go on. Calls `ready` once it serves.
 pub(crate) fn run_node(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     stop: impl Future<Output = ()> + Send + 'static,
     ready: impl FnOnce(&Server) + Send + 'static,
 ) -> Result<(), Failure> {

@@ -12,7 +12,7 @@ use super::producer::TextProperties;
 use super::topics::pattern_of;
 use crate::commands::consume::printer::{Printer, Style};
 use crate::commands::consume::reader::Reader;
-use crate::commands::consume::record::{Consumed, TimestampSource};
+use crate::commands::consume::record::{ConsumedRecord, TimestampSource};
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
 use klamm_node::random_uuid;
@@ -206,7 +206,7 @@ impl Formatter {
         })
     }
 
-    fn write(&self, record: &Consumed<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+    fn write(&self, record: &ConsumedRecord<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let mut parts = Vec::new();
         for field in &self.fields {
             parts.push(match field {
@@ -229,7 +229,7 @@ impl Formatter {
         Ok(())
     }
 
-    fn headers(&self, record: &Consumed<'_>) -> Vec<u8> {
+    fn headers(&self, record: &ConsumedRecord<'_>) -> Vec<u8> {
         let headers = record.headers.iter();
         let texts: Vec<_> = headers
             .map(|(name, value)| {

@@ -9,7 +9,7 @@ use klamm_text::spelling;
 use super::bound::{Bound, NamePattern};
 use crate::conflict::{Conflict, require};
 use crate::layers::Values;
-use crate::setting::{Scope, Setting, Shown, settings};
+use crate::setting::{Scope, Setting, Visibility, settings};
 use crate::table;
 use crate::topic_config::did_you_mean;
 use crate::validity::Validity;
@@ -147,10 +147,13 @@ fn bounded_setting(clause: &str) -> Result<&'static Setting, Conflict> {
         })?;
 
     let is_throttle = matches!(setting.validity, Validity::ThrottledReplicas);
-    require(!is_throttle && setting.shown != Shown::Internal, || {
-        "rules cannot restrict throttles or internal settings, because reassignments and mirrors need them"
-            .to_owned()
-    })?;
+    require(
+        !is_throttle && setting.shown != Visibility::Internal,
+        || {
+            "rules cannot restrict throttles or internal settings, because reassignments and mirrors need them"
+                .to_owned()
+        },
+    )?;
     Ok(setting)
 }
 

@@ -12,13 +12,13 @@ use crate::config::Settings;
 pub(crate) const TRUSTS_VARIABLES: &str = "klamm.variables.trusted";
 
 /// A way to the worker's login, files or machine that the value of a variable has opened.
-pub(crate) struct Opened {
+pub(crate) struct ExposedSetting {
     /// The setting that has the variable.
     pub(crate) setting: String,
     reason: &'static str,
 }
 
-impl Opened {
+impl ExposedSetting {
     /// Returns the refusal, which does not show the variable's value.
     pub(crate) fn message(&self) -> String {
         format!(
@@ -35,9 +35,9 @@ pub(crate) fn through_variable(
     class: &str,
     written: &Settings,
     resolved: &Settings,
-) -> Option<Opened> {
+) -> Option<ExposedSetting> {
     let opened_by = |decider: &str, reason| {
-        (written.get(decider) != resolved.get(decider)).then(|| Opened {
+        (written.get(decider) != resolved.get(decider)).then(|| ExposedSetting {
             setting: decider.to_owned(),
             reason,
         })

@@ -7,7 +7,7 @@ use crate::config::{Config, Settings};
 use crate::job::Job;
 use crate::store::config_state::{ConnectorState, TargetState, connector_record, target_record};
 use crate::store::statuses::JobState;
-use crate::validation::{self, BAD_REQUEST, Findings, Submitted, definitions};
+use crate::validation::{self, BAD_REQUEST, Findings, SubmittedSettings, definitions};
 use crate::{Error, Plugin};
 
 impl Herder {
@@ -37,7 +37,7 @@ impl Herder {
     /// Returns the settings to store, or a refusal with all their errors, which `filter` may reword.
     pub(crate) async fn accept(
         &self,
-        submitted: &Submitted,
+        submitted: &SubmittedSettings,
         filter: impl FnOnce(&mut Findings),
     ) -> Result<Settings, Refusal> {
         let refusal = |error: Error| {
@@ -76,7 +76,7 @@ impl Herder {
     pub(crate) async fn put_connector(
         &self,
         name: &str,
-        submitted: &Submitted,
+        submitted: &SubmittedSettings,
         initial: Option<TargetState>,
         may_replace: bool,
     ) -> Result<Option<ConnectorState>, Refusal> {

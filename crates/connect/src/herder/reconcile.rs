@@ -21,7 +21,7 @@ pub(super) struct RunningJobs {
 }
 
 /// A job to end, and the state to report then; `None` deletes its status.
-type Ending = (Job, Option<JobState>);
+type JobToStop = (Job, Option<JobState>);
 
 impl Herder {
     /// Reconciles after every change; never returns.
@@ -127,7 +127,7 @@ impl Herder {
     }
 
     /// Passes target states on, and returns the jobs that have to end.
-    fn review(&self, running: &mut RunningJobs) -> Vec<Ending> {
+    fn review(&self, running: &mut RunningJobs) -> Vec<JobToStop> {
         let configs = self.configs.state();
         let mut outdated = Vec::new();
         for (job, runner) in &mut running.runners {
@@ -152,7 +152,7 @@ impl Herder {
     }
 
     /// Stops jobs, waits for them, and writes their last statuses.
-    async fn end(&self, running: &mut RunningJobs, endings: Vec<Ending>) {
+    async fn end(&self, running: &mut RunningJobs, endings: Vec<JobToStop>) {
         // The order `None` tells a job to end. All get it before any is awaited, so they share one deadline.
         for (job, _) in &endings {
             if let Some(runner) = running.runners.get(job) {

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::herder::Refusal;
 use crate::limits::{ITEMS_MAX, SETTINGS_MAX};
-use crate::validation::Submitted;
+use crate::validation::SubmittedSettings;
 
 pub(super) const ENTITIES: &str = "org.apache.kafka.connect.runtime.rest.entities";
 
@@ -46,7 +46,7 @@ impl<'a> Node<'a> {
     }
 
     /// Reads settings. `variable` is Kafka's name for them, which its message for a null shows.
-    pub(super) fn settings(&self, variable: &str) -> Result<Submitted, Refusal> {
+    pub(super) fn settings(&self, variable: &str) -> Result<SubmittedSettings, Refusal> {
         if self.is_null() {
             return Err(null_pointer("java.util.Map.get(Object)", variable));
         }

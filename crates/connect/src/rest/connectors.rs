@@ -13,9 +13,9 @@ use super::{Answer, Request, empty, lifecycle, path, reply, set_header};
 use crate::config::Settings;
 use crate::herder::{Herder, Refusal};
 use crate::limits::RETRY_PAUSE;
-use crate::rights::{Edit, Hidden, Sight, has_placeholder, refuse_placeholders};
+use crate::rights::{Edit, RedactedSettings, Sight, has_placeholder, refuse_placeholders};
 use crate::store::config_state::{ConnectorState, TargetState, connector_record, deletion_records};
-use crate::validation::{self, Submitted};
+use crate::validation::{self, SubmittedSettings};
 
 pub(super) async fn list(request: &Request) -> Answer {
     let herder = &request.herder;
@@ -91,7 +91,7 @@ pub(super) async fn tasks(request: &Request) -> Answer {
     if !sight.has_secrets {
         // A connector may pass a secret to its tasks under any name.
         for settings in &mut tasks {
-            *settings = Hidden::without_definition(settings).shown;
+            *settings = RedactedSettings::without_definition(settings).shown;
         }
     }
 
@@ -166,7 +166,7 @@ async fn edit(request: &Request, change: impl Fn(&Settings) -> Settings) -> Answ
         let edit = if sight.has_secrets {
             Edit::open(validation::submit(change(&before.settings)))
         } else {
-            let hidden = Hidden::of(&herder.plugins, &before.settings);
+            let hidden = RedactedSettings::of(&herder.plugins, &before.settings);
             let edit = hidden.edit(name, &change(&hidden.shown));
             edit.map_err(|lack| Refusal::new(403, lack.to_string()))?
         };
@@ -240,12 +240,16 @@ async fn shown(request: &Request) -> Result<ConnectorState, Refusal> {
 
 fn as_shown(herder: &Herder, mut connector: ConnectorState, sight: Sight) -> ConnectorState {
     if !sight.has_secrets {
-        connector.settings = Hidden::of(&herder.plugins, &connector.settings).shown;
+        connector.settings = RedactedSettings::of(&herder.plugins, &connector.settings).shown;
     }
     connector
 }
 
-async fn check_rights(request: &Request, name: &str, submitted: &Submitted) -> Result<(), Refusal> {
+async fn check_rights(
+    request: &Request,
+    name: &str,
+    submitted: &SubmittedSettings,
+) -> Result<(), Refusal> {
     match &request.rights {
         Some(rights) => {
             rights
@@ -300,7 +304,7 @@ fn initial_state(node: &Node<'_>) -> Result<Option<TargetState>, Refusal> {
 async fn store(
     request: &Request,
     name: &str,
-    mut submitted: Submitted,
+    mut submitted: SubmittedSettings,
     initial: Option<TargetState>,
     may_replace: bool,
 ) -> Answer {

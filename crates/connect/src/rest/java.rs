@@ -22,9 +22,9 @@ use crate::config::Settings;
 use crate::herder::{Herder, Refusal};
 use crate::java_worker::{Claim, JAVA_WORKER, JavaWorker, RELAY_HEADER, Reply};
 use crate::rest_client::CANNOT_COMPLETE;
-use crate::rights::{Hidden, Sight, by_name};
+use crate::rights::{RedactedSettings, Sight, by_name};
 use crate::store::config_state::TargetState;
-use crate::validation::Submitted;
+use crate::validation::SubmittedSettings;
 
 const CLASS: &str = "connector.class";
 
@@ -115,7 +115,7 @@ impl<'r> Java<'r> {
     pub(super) async fn place(
         &self,
         name: &str,
-        submitted: &Submitted,
+        submitted: &SubmittedSettings,
         initial: Option<TargetState>,
         may_replace: bool,
     ) -> Result<Placement, Refusal> {
@@ -161,7 +161,7 @@ impl<'r> Java<'r> {
     async fn store(
         &self,
         name: &str,
-        submitted: &Submitted,
+        submitted: &SubmittedSettings,
         initial: Option<TargetState>,
         may_replace: bool,
     ) -> Answer {
@@ -201,7 +201,7 @@ impl<'r> Java<'r> {
     pub(super) async fn validate(
         &self,
         class: &str,
-        submitted: &Submitted,
+        submitted: &SubmittedSettings,
     ) -> Result<Option<Response>, Refusal> {
         if !is_lacking(&self.request.herder, class) {
             return Ok(None);
@@ -344,7 +344,7 @@ fn filter_settings(sight: Sight, settings: Option<&mut Value>) {
     if let Some(settings) = settings
         && !sight.has_secrets
     {
-        *settings = json!(Hidden::without_definition(&texts(settings)).shown);
+        *settings = json!(RedactedSettings::without_definition(&texts(settings)).shown);
     }
 }
 

@@ -18,7 +18,7 @@ use crate::unstable::{PluginKind, SinkFactory, SourceFactory};
 use crate::{Context, Error};
 
 /// Partitions with their offsets, as JSON.
-type Listed = Vec<(Value, Value)>;
+type PartitionOffsets = Vec<(Value, Value)>;
 
 pub(super) async fn list(request: &Request) -> Answer {
     let herder = &*request.herder;
@@ -60,7 +60,7 @@ pub(super) async fn list(request: &Request) -> Answer {
 
 pub(super) async fn alter(request: &Request) -> Answer {
     let [offsets] = request.json()?.entity("ConnectorOffsets", ["offsets"])?;
-    let mut changes = Listed::new();
+    let mut changes = PartitionOffsets::new();
     for item in offsets.items(&format!("{ENTITIES}.ConnectorOffset"))? {
         let [partition, offset] = item.entity("ConnectorOffset", ["partition", "offset"])?;
         changes.push((object(&partition)?, object(&offset)?));
@@ -89,7 +89,7 @@ fn object(node: &Node<'_>) -> Result<Value, Refusal> {
 
 /// Alters offsets; `None` resets all partitions. `lead` takes the leader's lock on the config topic, and has the
 /// request forwarded on other workers. The lock is held during the change, so the connector cannot be resumed.
-async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
+async fn modify(request: &Request, changes: Option<PartitionOffsets>) -> Answer {
     let herder = &*request.herder;
     let name = request.name();
     // This first check avoids waiting for the tasks of a running connector. The lock is not held during the wait,
@@ -177,7 +177,7 @@ struct Connector<'a> {
 }
 
 impl Connector<'_> {
-    async fn stored(&self, kind: &PluginKind) -> Result<Listed, Error> {
+    async fn stored(&self, kind: &PluginKind) -> Result<PartitionOffsets, Error> {
         if matches!(kind, PluginKind::Source(_)) {
             return self
                 .herder
@@ -214,7 +214,7 @@ impl Connector<'_> {
     async fn modify_source(
         &self,
         factory: &dyn SourceFactory,
-        changes: Listed,
+        changes: PartitionOffsets,
     ) -> Result<bool, Error> {
         // `maps` is for the connector, and `records` for the store. A null partition can only be reset, and the
         // connector does not see it.
@@ -261,7 +261,7 @@ impl Connector<'_> {
     async fn modify_sink(
         &self,
         factory: &dyn SinkFactory,
-        changes: &Listed,
+        changes: &PartitionOffsets,
         is_reset: bool,
     ) -> Result<bool, Refusal> {
         let name = self.name;

@@ -10,7 +10,7 @@ use super::java::Java;
 use super::{Answer, Request, reply};
 use crate::config::Settings;
 use crate::herder::Refusal;
-use crate::rights::{Edit, Hidden, has_placeholder};
+use crate::rights::{Edit, RedactedSettings, has_placeholder};
 use crate::unstable::PluginRole;
 use crate::validation::versions::VersionRange;
 use crate::validation::{self, definition_json, definitions};
@@ -199,7 +199,7 @@ async fn hidden_for(
     request: &Request,
     connector: &str,
     written: &Settings,
-) -> Result<Option<Hidden>, Refusal> {
+) -> Result<Option<RedactedSettings>, Refusal> {
     let Some(rights) = &request.rights else {
         return Ok(None);
     };
@@ -214,5 +214,8 @@ async fn hidden_for(
     let herder = &request.herder;
     catch_up(herder).await;
     let stored = herder.connector(connector).unwrap_or_default();
-    Ok(Some(Hidden::of(&herder.plugins, &stored.settings)))
+    Ok(Some(RedactedSettings::of(
+        &herder.plugins,
+        &stored.settings,
+    )))
 }

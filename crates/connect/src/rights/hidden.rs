@@ -13,7 +13,7 @@ use crate::Plugins;
 use crate::config::{HIDDEN, Secrets, Settings};
 use crate::herder::Refusal;
 use crate::unstable::PluginKind;
-use crate::validation::{DEAD_LETTERS, Lack, Submitted};
+use crate::validation::{DEAD_LETTERS, Lack, SubmittedSettings};
 
 /// Change capture has the salt of a column's hash after this part of a setting's name.
 const SALT: &str = ".with.salt.";
@@ -35,7 +35,7 @@ const MEASURES: [&str; 8] = [
 
 /// Stored settings, divided into what is shown and what is not.
 #[derive(Default)]
-pub(crate) struct Hidden {
+pub(crate) struct RedactedSettings {
     pub(crate) shown: Settings,
     /// The stored name and value of each secret, by the name that is shown.
     secrets: BTreeMap<String, (String, String)>,
@@ -45,7 +45,7 @@ pub(crate) struct Hidden {
 /// An edit that sends no stored secret elsewhere.
 pub(crate) struct Edit {
     /// The new settings, with the stored secrets in place of their placeholders.
-    pub(crate) settings: Submitted,
+    pub(crate) settings: SubmittedSettings,
     /// The shown name of each secret that is kept, by its stored name.
     pub(crate) kept: BTreeMap<String, String>,
     /// The settings that are added, changed or removed.
@@ -54,7 +54,7 @@ pub(crate) struct Edit {
 
 impl Edit {
     /// Returns the edit of a caller who knows all of these settings.
-    pub(crate) fn open(settings: Submitted) -> Self {
+    pub(crate) fn open(settings: SubmittedSettings) -> Self {
         Self {
             settings,
             kept: BTreeMap::new(),
@@ -63,7 +63,7 @@ impl Edit {
     }
 }
 
-impl Hidden {
+impl RedactedSettings {
     pub(crate) fn of(plugins: &Plugins, stored: &Settings) -> Self {
         let plugin = |name: &str| plugins.any(stored.get(name)?.trim());
         let class = stored.get("connector.class");
@@ -128,7 +128,7 @@ impl Hidden {
         let names = self.shown.keys().chain(written.keys());
         let changed = names.filter(|name| self.shown.get(*name) != written.get(*name));
         let mut edit = Edit {
-            settings: Submitted::new(),
+            settings: SubmittedSettings::new(),
             kept: BTreeMap::new(),
             changed: changed.cloned().collect(),
         };
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn an_edit_keeps_secrets_only_with_harmless_changes() {
-        let hidden = Hidden::with_declared(&settings(STORED), |name| name == "pin");
+        let hidden = RedactedSettings::with_declared(&settings(STORED), |name| name == "pin");
         assert!(!format!("{:?}", hidden.shown).contains("SECRET"));
         assert_eq!(hidden.shown["url"], "https://pay/cards");
         let patched = |patch: &str| {

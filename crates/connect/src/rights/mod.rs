@@ -12,7 +12,7 @@ mod sight;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use klamm_callers::{Caller, Callers, NoCaller, Remembered};
+use klamm_callers::{Caller, Callers, NoCaller, PermissionCache};
 use klamm_client::{
     Acl, AclFilter, AclOperation, AclResourceType, Admin, AdminError, ErrorCode, PatternType,
     Permission,
@@ -21,7 +21,7 @@ use klamm_protocol::messages::HeartbeatRequest;
 use tokio::sync::OnceCell;
 
 use self::demands::{Demand, Need};
-pub(crate) use self::hidden::{Edit, Hidden, has_placeholder, refuse_placeholders};
+pub(crate) use self::hidden::{Edit, RedactedSettings, has_placeholder, refuse_placeholders};
 pub(crate) use self::sight::Sight;
 use crate::Error;
 use crate::config::Settings;
@@ -39,14 +39,14 @@ const HEARTBEAT_VERSION: i16 = 1;
 
 /// The logins of all listeners of a worker.
 pub(crate) struct Logins {
-    pub(crate) callers: Callers<Remembered>,
+    pub(crate) callers: Callers<PermissionCache>,
     /// The worker's own client, which lists ACLs for callers that may not.
     own: Admin,
 }
 
 /// The rights of one request's caller.
 pub(crate) struct Rights {
-    pub(crate) caller: Arc<Caller<Remembered>>,
+    pub(crate) caller: Arc<Caller<PermissionCache>>,
     pub(crate) logins: Arc<Logins>,
     on_cluster: OnceCell<Vec<AclOperation>>,
     denials: OnceCell<Vec<Acl>>,
@@ -57,7 +57,7 @@ pub(crate) struct Rights {
 }
 
 /// The operations on some resources.
-pub(crate) struct Allowed(HashMap<String, Vec<AclOperation>>);
+pub(crate) struct AllowedOperations(HashMap<String, Vec<AclOperation>>);
 
 impl Logins {
     /// `None` if the worker checks no rights.
@@ -102,7 +102,7 @@ impl Logins {
     }
 }
 
-impl Allowed {
+impl AllowedOperations {
     pub(crate) fn on_topic(&self, operation: AclOperation, name: &str) -> bool {
         self.0
             .get(name)
@@ -115,7 +115,7 @@ impl Allowed {
 }
 
 impl Rights {
-    pub(crate) fn new(caller: Arc<Caller<Remembered>>, logins: Arc<Logins>) -> Self {
+    pub(crate) fn new(caller: Arc<Caller<PermissionCache>>, logins: Arc<Logins>) -> Self {
         Self {
             caller,
             logins,
@@ -126,8 +126,8 @@ impl Rights {
         }
     }
 
-    pub(crate) async fn on_topics(&self, names: Vec<String>) -> Result<Allowed, Refusal> {
-        Ok(Allowed(self.caller.rights_on(names).await?))
+    pub(crate) async fn on_topics(&self, names: Vec<String>) -> Result<AllowedOperations, Refusal> {
+        Ok(AllowedOperations(self.caller.rights_on(names).await?))
     }
 
     pub(crate) async fn allows(
@@ -169,7 +169,7 @@ impl Rights {
 
     /// Refuses a caller without ALTER on the cluster, and gives this reason.
     pub(crate) async fn require_administrator(&self, reason: &'static str) -> Result<(), Refusal> {
-        let nothing = Allowed(HashMap::new());
+        let nothing = AllowedOperations(HashMap::new());
         match self
             .objection(Need::Administrator(reason), &nothing)
             .await?
@@ -273,7 +273,11 @@ impl Rights {
 
     /// Returns why the caller does not meet a need; `None` if it is met.
     /// `allowed` has the caller's operations on the topic resources that the need names.
-    async fn objection(&self, need: Need, allowed: &Allowed) -> Result<Option<String>, Refusal> {
+    async fn objection(
+        &self,
+        need: Need,
+        allowed: &AllowedOperations,
+    ) -> Result<Option<String>, Refusal> {
         Ok(match need {
             // CREATE on the cluster covers every topic.
             Need::Topic(AclOperation::Create, _) | Need::Prefix(AclOperation::Create, _)

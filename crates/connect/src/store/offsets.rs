@@ -68,10 +68,10 @@ pub(crate) fn json_to_map(json: Value) -> Option<Map> {
 
 pub(crate) struct OffsetStore {
     table: Arc<Mutex<Table>>,
-    backing: Backing,
+    backing: OffsetBackend,
 }
 
-enum Backing {
+enum OffsetBackend {
     Topic(TopicLog),
     File(Arc<Mutex<OffsetsFile>>),
 }
@@ -92,7 +92,7 @@ impl OffsetStore {
         }
         Ok(Self {
             table: Arc::new(Mutex::new(table)),
-            backing: Backing::File(Arc::new(Mutex::new(file))),
+            backing: OffsetBackend::File(Arc::new(Mutex::new(file))),
         })
     }
 
@@ -102,21 +102,21 @@ impl OffsetStore {
         let apply = move |_, key: &str, offset| replayed.lock().apply(key, offset);
         Ok(Self {
             table,
-            backing: Backing::Topic(TopicLog::open(clients, topic, Box::new(apply)).await?),
+            backing: OffsetBackend::Topic(TopicLog::open(clients, topic, Box::new(apply)).await?),
         })
     }
 
     /// Leaves the file to the next worker.
     pub(crate) fn release(&self) {
-        if let Backing::File(file) = &self.backing {
+        if let OffsetBackend::File(file) = &self.backing {
             file.lock().unlock();
         }
     }
 
     async fn refresh(&self) -> Result<(), Error> {
         match &self.backing {
-            Backing::Topic(log) => log.read_to_end().await,
-            Backing::File(_) => Ok(()),
+            OffsetBackend::Topic(log) => log.read_to_end().await,
+            OffsetBackend::File(_) => Ok(()),
         }
     }
 
@@ -136,8 +136,8 @@ impl OffsetStore {
     ) -> Result<(), Error> {
         let entries = self.entries(connector, offsets);
         let (file, table) = match &self.backing {
-            Backing::Topic(log) => return log.write(producer, &entries).await,
-            Backing::File(file) => (Arc::clone(file), Arc::clone(&self.table)),
+            OffsetBackend::Topic(log) => return log.write(producer, &entries).await,
+            OffsetBackend::File(file) => (Arc::clone(file), Arc::clone(&self.table)),
         };
 
         // The table changes only after the file is saved.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::Submitted;
+use super::SubmittedSettings;
 use crate::config::{ConfigDef, ConfigValue, HIDDEN, Kind, Setting};
 use crate::unstable::INVALID_VALUE;
 
@@ -18,7 +18,12 @@ pub(crate) struct Findings {
 
 impl Findings {
     /// Validates settings against a definition. They replace earlier ones of the same name.
-    pub(super) fn validate(&mut self, prefix: &str, definition: &ConfigDef, settings: &Submitted) {
+    pub(super) fn validate(
+        &mut self,
+        prefix: &str,
+        definition: &ConfigDef,
+        settings: &SubmittedSettings,
+    ) {
         for (setting, value) in definition
             .settings()
             .iter()

@@ -21,7 +21,7 @@ use crate::worker_settings::{ExactlyOnce, WorkerSettings};
 use crate::{Error, Plugin, Plugins};
 
 /// Settings as a request has them: a value may be null.
-pub(crate) type Submitted = BTreeMap<String, Option<String>>;
+pub(crate) type SubmittedSettings = BTreeMap<String, Option<String>>;
 
 pub(crate) const BAD_REQUEST: &str =
     "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
@@ -48,7 +48,7 @@ impl fmt::Display for Lack {
 pub(crate) async fn validate(
     worker: &WorkerSettings,
     plugins: &Plugins,
-    submitted: &Submitted,
+    submitted: &SubmittedSettings,
     lacks: &[Lack],
 ) -> Result<Findings, Error> {
     let written = without_nulls(submitted);
@@ -137,14 +137,14 @@ pub(crate) fn find_connector<'a>(plugins: &'a Plugins, class: &str) -> Result<&'
     })
 }
 
-pub(crate) fn without_nulls(submitted: &Submitted) -> Settings {
+pub(crate) fn without_nulls(submitted: &SubmittedSettings) -> Settings {
     submitted
         .iter()
         .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
         .collect()
 }
 
-pub(crate) fn submit(settings: Settings) -> Submitted {
+pub(crate) fn submit(settings: Settings) -> SubmittedSettings {
     settings
         .into_iter()
         .map(|(name, value)| (name, Some(value)))
@@ -169,7 +169,7 @@ struct Validation<'a> {
     worker: &'a WorkerSettings,
     plugins: &'a Plugins,
     /// With variables resolved.
-    given: &'a Submitted,
+    given: &'a SubmittedSettings,
     /// `given` without nulls.
     resolved: &'a Settings,
     findings: Findings,

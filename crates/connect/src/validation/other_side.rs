@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::{Submitted, find_connector, without_nulls};
+use super::{SubmittedSettings, find_connector, without_nulls};
 use crate::config::Secrets;
 use crate::limits::CHECK_TIMEOUT;
 use crate::unstable::PluginKind;
@@ -15,7 +15,7 @@ pub(crate) async fn check(
     worker: &WorkerSettings,
     plugins: &Plugins,
     class: &str,
-    submitted: &Submitted,
+    submitted: &SubmittedSettings,
 ) -> Value {
     let written = without_nulls(submitted);
     let settings = worker.resolve(&written);

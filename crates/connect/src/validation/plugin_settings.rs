@@ -1,7 +1,7 @@
 //! Validates the converters, transforms and predicates that a connector's settings name.
 
 use super::versions::VersionRange;
-use super::{Submitted, Validation, definitions};
+use super::{SubmittedSettings, Validation, definitions};
 use crate::Plugin;
 use crate::config::{ConfigDef, Importance, Setting, Settings, Width};
 use crate::limits::ALIASES_MAX;
@@ -48,7 +48,7 @@ impl<'a> Validation<'a> {
             let own = self.given.iter().filter_map(|(name, value)| {
                 Some((name.strip_prefix(&prefix)?.to_owned(), value.clone()))
             });
-            let mut settings: Submitted = own.collect();
+            let mut settings: SubmittedSettings = own.collect();
             settings
                 .entry("converter.type".to_owned())
                 .or_insert(Some(part.to_owned()));

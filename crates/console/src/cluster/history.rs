@@ -7,7 +7,7 @@ use std::ops::Range;
 use klamm_operations::time::now_ms;
 
 use super::Sample;
-use super::past::Asked;
+use super::past::RequestedTopics;
 use crate::limits::{HISTORY, SAMPLED_NAMES_MAX, SERIES_POINTS_MAX, SHOWN_NAMES_MAX};
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(crate) struct History {
     pub(crate) brokers: HashMap<i32, [Series; 2]>,
     /// Names of topics and groups that pages have shown, the latest first.
     shown: VecDeque<String>,
-    pub(super) asked: Asked,
+    pub(super) asked: RequestedTopics,
 }
 
 /// Times in milliseconds since 1970 with their values, the oldest first.

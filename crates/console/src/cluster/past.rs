@@ -24,7 +24,7 @@ const STEP_MS: i64 = HISTORY.as_millis() as i64 / PAST_STEPS as i64;
 
 /// The topics whose past was asked for.
 #[derive(Default)]
-pub(super) struct Asked {
+pub(super) struct RequestedTopics {
     topics: HashSet<Arc<str>>,
     /// The retries since the last look-up that succeeded.
     retries: usize,
@@ -77,7 +77,7 @@ pub(super) async fn fill(view: &View, sample: &Sample) {
     }
 }
 
-impl Asked {
+impl RequestedTopics {
     /// Lets the next sample ask for the plan's topics again, unless the retries are used up.
     fn note_failure(&mut self, plan: &Plan<'_>) {
         if self.retries == PAST_RETRIES_MAX {
@@ -204,7 +204,7 @@ mod tests {
             topics: vec![(&name, Vec::new())],
             ..Plan::default()
         };
-        let mut asked = Asked::default();
+        let mut asked = RequestedTopics::default();
         asked.topics.insert(Arc::from("filled"));
 
         for _ in 0..=PAST_RETRIES_MAX {

@@ -18,9 +18,9 @@ use crate::records::Tail;
 use crate::text::without_controls;
 use crate::visit::Visit;
 use crate::visit::place::PathPrefix;
-use crate::visit::sessions::{Standing, Token, random};
+use crate::visit::sessions::{SessionState, Token, random};
 
-struct Live {
+struct LiveStream {
     visit: Visit,
     token: Option<Token>,
     /// A random number from 0 to 1. It spreads the times at which the streams of one browser ask for fresh tokens.
@@ -48,7 +48,7 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
 
     // The state is `None` after the last event, which ends the stream.
     let events = futures_util::stream::unfold(
-        Some(Live {
+        Some(LiveStream {
             visit,
             token,
             delay,
@@ -82,7 +82,7 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
         .into_response())
 }
 
-impl Live {
+impl LiveStream {
     /// Waits for the next update. The session is checked after the wait, so that nothing is sent once it has ended.
     async fn next(&mut self) -> Result<Step> {
         let path_prefix = &self.visit.console.path_prefix;
@@ -120,13 +120,13 @@ impl Live {
             .standing(self.token, self.delay)
             .await?
         {
-            Standing::Valid(user) => user,
+            SessionState::Valid(user) => user,
             // The tokens are due for a refresh, which needs a new request. The update is dropped: the browser has
             // not seen its position, so a tail reads its records again.
-            Standing::Stale => {
+            SessionState::Stale => {
                 return Ok(Step::Last(event("renew", path_prefix, Markup::default())));
             }
-            Standing::Ended => return Ok(Step::End),
+            SessionState::Ended => return Ok(Step::End),
         };
 
         // `view` counts as a visit, which keeps the sampling alive. After a new token it returns other connections.

@@ -5,22 +5,22 @@ use klamm_filter::Json;
 use klamm_serdes::{KEY_HEADER, VALUE_HEADER};
 
 use super::rules::{Field, PAYLOAD, plain};
-use super::{Described, MASKED, Mask, Wrapping, opaque};
+use super::{EnvelopeFields, MASKED, Mask, PayloadSchema, opaque};
 use crate::limits::{EMBEDDED_JSON_DEPTH_MAX, WAY_NAMES_MAX};
 
 /// A mask, ready for one part of one record.
 pub(crate) struct Cover<'m> {
     mask: &'m Mask,
     /// The schema of this part.
-    described: Option<&'m Described>,
+    described: Option<&'m PayloadSchema>,
     /// The fields to hide: those of the rules, and those that schemas mark.
     fields: Vec<&'m Field>,
     /// The envelope that this part was taken out of.
-    wrapping: Option<&'m Wrapping>,
+    wrapping: Option<&'m EnvelopeFields>,
 }
 
 impl<'m> Cover<'m> {
-    pub(crate) fn new(mask: &'m Mask, described: Option<&'m Described>) -> Self {
+    pub(crate) fn new(mask: &'m Mask, described: Option<&'m PayloadSchema>) -> Self {
         let named = mask.0.iter().flat_map(|rule| &rule.fields);
         let marked = described
             .into_iter()
@@ -34,14 +34,14 @@ impl<'m> Cover<'m> {
     }
 
     /// Takes the part as the payload of an envelope, if it has one.
-    pub(crate) fn within(mut self, wrapping: Option<&'m Wrapping>) -> Self {
+    pub(crate) fn within(mut self, wrapping: Option<&'m EnvelopeFields>) -> Self {
         self.fields
             .extend(wrapping.into_iter().flat_map(|wrapping| &wrapping.bytes));
         Self { wrapping, ..self }
     }
 
     /// Also hides the names that are tagged in the schema of the value, since keys and headers repeat its fields.
-    pub(crate) fn beside(mut self, value: Option<&'m Described>) -> Self {
+    pub(crate) fn beside(mut self, value: Option<&'m PayloadSchema>) -> Self {
         let mask = self.mask;
         let of_value = value.into_iter().flat_map(|value| tagged(mask, value));
         self.fields
@@ -192,7 +192,7 @@ impl<'m> Cover<'m> {
     }
 }
 
-fn tagged<'m>(mask: &'m Mask, described: &'m Described) -> impl Iterator<Item = &'m Field> {
+fn tagged<'m>(mask: &'m Mask, described: &'m PayloadSchema) -> impl Iterator<Item = &'m Field> {
     let tags = mask.0.iter().flat_map(|rule| &rule.hidden_tags);
     tags.filter_map(|tag| described.marks.tagged.get(tag))
         .flatten()

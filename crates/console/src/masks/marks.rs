@@ -19,17 +19,17 @@ pub(crate) struct Marks {
 }
 
 /// The schema of one key or value.
-pub(crate) struct Described {
+pub(crate) struct PayloadSchema {
     pub(super) marks: Arc<Marks>,
     pub(super) root: Position,
 }
 
 /// What Connect's envelope adds for one key or value: its fields with bytes.
-pub(crate) struct Wrapping {
+pub(crate) struct EnvelopeFields {
     pub(super) bytes: Vec<Field>,
 }
 
-impl Wrapping {
+impl EnvelopeFields {
     /// `None` for content that is in no envelope.
     pub(crate) fn of(content: &Content<'_>) -> Option<Self> {
         let Content::Enveloped(envelope) = content else {
@@ -67,7 +67,7 @@ impl Marks {
     }
 }
 
-impl Described {
+impl PayloadSchema {
     pub(crate) fn new(marks: Arc<Marks>, payload: Payload<'_>) -> Self {
         Self {
             root: marks.schema.root(payload),

@@ -20,6 +20,6 @@ mod rules;
 pub(crate) use klamm_reader::MASKED;
 
 pub(crate) use self::cover::Cover;
-pub(crate) use self::marks::{Described, Marks, Wrapping};
+pub(crate) use self::marks::{EnvelopeFields, Marks, PayloadSchema};
 pub(crate) use self::mask::Mask;
 pub use self::rules::{Masks, MasksError};

@@ -5,7 +5,7 @@ use klamm_serdes::unstable::{FieldTags, Position};
 
 use super::cover::has_fields;
 use super::rules::{ANY_NAME, Only, PAYLOAD, plain};
-use super::{Described, MASKED};
+use super::{MASKED, PayloadSchema};
 use crate::limits::EMBEDDED_JSON_DEPTH_MAX;
 
 /// The ways to listed fields that are open at a place in a value.
@@ -23,7 +23,7 @@ impl Only {
     pub(super) fn restrict(
         &self,
         json: &mut Json<'_>,
-        described: Option<&Described>,
+        described: Option<&PayloadSchema>,
         is_payload: bool,
     ) {
         let paths = self.paths.iter();

@@ -15,7 +15,9 @@ use crate::address::path;
 use crate::limits::PAGE_ROWS;
 use crate::masks::Mask;
 use crate::problem::Result;
-use crate::records::{Found, Layout, News, OPERATION, Picker, Row, Uncommitted, search};
+use crate::records::{
+    Layout, News, OPERATION, Picker, Row, SearchResult, UncommittedReason, search,
+};
 use crate::text::{count, list, plural};
 use crate::view::content::Cell;
 use crate::view::time::stamp;
@@ -26,7 +28,7 @@ use crate::visit::Visit;
 const FIXED_COLUMNS: usize = 4;
 
 /// The rows that are not committed, by partition and offset.
-type States = BTreeMap<(i32, i64), Uncommitted>;
+type States = BTreeMap<(i32, i64), UncommittedReason>;
 
 /// Returns the list, and its rows.
 pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<(Markup, Vec<Row>)> {
@@ -111,7 +113,7 @@ pub(super) fn record_address(topic: &str, partition: i32, offset: i64) -> String
 }
 
 /// Says why a search may be incomplete, and what is masked.
-pub(super) fn notices(found: &Found) -> Markup {
+pub(super) fn notices(found: &SearchResult) -> Markup {
     let mut masks = std::iter::once(&found.mask).chain(found.rows.iter().map(|row| &row.mask));
     html! {
         div #notices.stack {
@@ -131,7 +133,7 @@ pub(super) fn mask_notice(mask: &Mask) -> Markup {
 }
 
 /// The script follows `data-href` while the page has room, so the search goes on without a click.
-fn progress(visit: &Visit, found: &Found, shown: &str) -> Result<Markup> {
+fn progress(visit: &Visit, found: &SearchResult, shown: &str) -> Result<Markup> {
     let total = found.offsets_total;
     let done = (found.offsets_total - found.offsets_left).max(0);
     let read = visit
@@ -215,15 +217,15 @@ fn width(layout: &Layout) -> usize {
     layout.names().len() + usize::from(!matches!(layout, Layout::Chosen(_)))
 }
 
-fn row(topic: &str, layout: &Layout, row: &Row, state: Option<&Uncommitted>) -> Markup {
+fn row(topic: &str, layout: &Layout, row: &Row, state: Option<&UncommittedReason>) -> Markup {
     html! {
         tr {
             td.short {
                 (time_link(topic, row))
                 @match state {
                     None => {}
-                    Some(Uncommitted::Aborted) => (badge(Tone::Bad, "Aborted")),
-                    Some(Uncommitted::Undecided) => (badge(Tone::Warning, "Not committed yet")),
+                    Some(UncommittedReason::Aborted) => (badge(Tone::Bad, "Aborted")),
+                    Some(UncommittedReason::Undecided) => (badge(Tone::Warning, "Not committed yet")),
                 }
             }
             td.number.place data-label="Partition" { (row.partition) }
@@ -261,7 +263,7 @@ pub(super) fn time_link(topic: &str, row: &Row) -> Markup {
     html! { a.record href=(record_address(topic, row.partition, row.offset)) { (stamp(row.timestamp_ms)) } }
 }
 
-fn nothing(found: &Found, topic: &str, is_filtered: bool) -> Markup {
+fn nothing(found: &SearchResult, topic: &str, is_filtered: bool) -> Markup {
     if !found.cursor.is_empty() {
         empty("No matches so far", "The search has not reached the end.")
     } else if is_filtered {

@@ -18,7 +18,7 @@ use crate::problem::{Problem, Result};
 use crate::records::Sight;
 use crate::text::{count, known};
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::table::{Paged, cells};
+use crate::view::table::{PageOfRows, cells};
 use crate::view::time::{duration, now_ms};
 use crate::view::{Page, Tone, badge, empty, facts, link, live, section};
 use crate::visit::Visit;
@@ -41,7 +41,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         Number("Waiting"),
         Number("Delay"),
     ];
-    let table = Paged::new(visit, &all).table(columns, nothing, |copy| {
+    let table = PageOfRows::new(visit, &all).table(columns, nothing, |copy| {
         let status = copy.status(now_ms());
         cells![
             link("databases", &copy.name),
@@ -90,7 +90,7 @@ async fn copies(connect: &Connect) -> Result<Vec<DatabaseCopy>> {
 }
 
 async fn tables(visit: &Visit, status: &Status) -> Result<Markup> {
-    let page = Paged::new(visit, &status.tables);
+    let page = PageOfRows::new(visit, &status.tables);
     // `hidden` has the masking rules that apply to this visitor. Any of them hides all reasons, whatever its topics
     // are.
     let sight = Sight::of(visit).await?;

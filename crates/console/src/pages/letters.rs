@@ -19,7 +19,9 @@ use super::{browser, done};
 use crate::address::{Fields, path};
 use crate::limits::{BULK_LETTERS_MAX, BULK_TIME, PAGE_ROWS, PREVIEW_BYTES, SEARCH_TIME};
 use crate::problem::{Problem, Result};
-use crate::records::{Content, Found, Picker, Reader, Row, Seen, find_copies, record_at, search};
+use crate::records::{
+    Content, MaskedRecord, Picker, Reader, Row, SearchResult, find_copies, record_at, search,
+};
 use crate::text::{self, count, cut, plural};
 use crate::view::content::preview;
 use crate::view::table::Column::{Long, Short};
@@ -223,7 +225,7 @@ pub(super) async fn sent_notice(
 }
 
 /// Follows the search until it has some rows, or with the field `many` up to as many as can be sent at once.
-async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
+async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<SearchResult> {
     let wanted = if visit.fields.has("many") {
         BULK_LETTERS_MAX
     } else {
@@ -231,9 +233,9 @@ async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
     };
     let mut own = visit.clone();
     let deadline = Instant::now() + SEARCH_TIME;
-    let mut all = Found {
+    let mut all = SearchResult {
         cursor: visit.fields.get("cursor").to_owned(),
-        ..Found::default()
+        ..SearchResult::default()
     };
 
     loop {
@@ -370,7 +372,7 @@ fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'
     }
 }
 
-fn pager(visit: &Visit, found: &Found) -> Markup {
+fn pager(visit: &Visit, found: &SearchResult) -> Markup {
     html! {
         nav.pager aria-label="Pages" {
             span { (plural(found.rows.len(), "letter")) ", newest first" }
@@ -424,7 +426,7 @@ pub(super) fn origin_link(origin: &dead_letters::Origin<'_>) -> Markup {
     html! { a href=(address) { (text::name(origin.topic)) (place) } }
 }
 
-fn error(seen: &Seen<'_>) -> Markup {
+fn error(seen: &MaskedRecord<'_>) -> Markup {
     let header = |ends: &[&str]| {
         let is_wanted = |key: &[u8]| {
             ends.iter().any(|end| key.ends_with(end.as_bytes()))

@@ -17,7 +17,7 @@ use crate::problem::Result;
 use crate::records::Sight;
 use crate::text::name;
 use crate::view::table::Column::Long;
-use crate::view::table::{Paged, cells, table};
+use crate::view::table::{PageOfRows, cells, table};
 use crate::view::{Page, Tone, alert, badge, empty, form, link, section};
 use crate::visit::Visit;
 
@@ -133,7 +133,7 @@ async fn connectors(visit: &Visit) -> Result<Option<Markup>> {
 async fn groups(visit: &Visit) -> Result<Option<Markup>> {
     let mut all = visit.cluster.admin.list_groups(&[], &[]).await?;
     all.retain(|group| visit.fields.selects(&group.id));
-    let page = Paged::by("groups", visit, &all);
+    let page = PageOfRows::by("groups", visit, &all);
     let rights = rights_on_groups(&visit.cluster.admin, page.items).await?;
 
     let nothing = empty(
@@ -173,7 +173,7 @@ impl Kind {
     async fn list(&self, visit: &Visit, mut names: Vec<String>) -> Result<Markup> {
         names.retain(|name| visit.fields.selects(name));
         names.sort();
-        let page = Paged::by(self.section, visit, &names);
+        let page = PageOfRows::by(self.section, visit, &names);
         let resources: Vec<_> = page
             .items
             .iter()

@@ -14,7 +14,7 @@ use crate::limits::PAGE_ROWS;
 use crate::problem::Result;
 use crate::text::{count, known};
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::table::{Paged, cells, table};
+use crate::view::table::{PageOfRows, cells, table};
 use crate::view::time::{duration, now_ms};
 use crate::view::{Page, Tone, badge, empty, facts, link, live, section};
 use crate::visit::Visit;
@@ -22,7 +22,7 @@ use crate::visit::Visit;
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let admin = &visit.cluster.admin;
     let all = queues::list(admin).await?;
-    let page = Paged::new(visit, &all);
+    let page = PageOfRows::new(visit, &all);
     let describe = async |queue: &Queue| {
         (
             queue.clone(),

@@ -17,11 +17,11 @@ use crate::address::path;
 use crate::limits::SHOWN_BYTES_MAX;
 use crate::masks::Mask;
 use crate::problem::{Problem, Result, no_such_page};
-use crate::records::{Content, Reader, Seen, Uncommitted, read_at, uncommitted};
+use crate::records::{Content, MaskedRecord, Reader, UncommittedReason, read_at, uncommitted};
 use crate::text::{cut, hex_dump, size};
 use crate::view::content::{self, Cell, preview};
 use crate::view::table::Column::Long;
-use crate::view::table::{Paged, cells};
+use crate::view::table::{PageOfRows, cells};
 use crate::view::time::stamp;
 use crate::view::{Page, facts, json, link, section};
 use crate::visit::Visit;
@@ -150,14 +150,14 @@ pub(super) fn place(name: &TopicPartition, record: &Record<'_>) -> Markup {
     ])
 }
 
-pub(super) fn uncommitted_notice(state: Option<Uncommitted>) -> Markup {
+pub(super) fn uncommitted_notice(state: Option<UncommittedReason>) -> Markup {
     html! {
         @match state {
             None => {}
-            Some(Uncommitted::Aborted) => p.notice.bad {
+            Some(UncommittedReason::Aborted) => p.notice.bad {
                 strong { "Aborted." } " This record's transaction was aborted, so consumers with read_committed never receive it."
             },
-            Some(Uncommitted::Undecided) => p.notice.warning {
+            Some(UncommittedReason::Undecided) => p.notice.warning {
                 strong { "Not committed yet." } " This record is in or after an open transaction, and may still be aborted."
             },
         }
@@ -171,7 +171,7 @@ fn change(visit: &Visit, value: &Content<'_>) -> Markup {
         return html! {};
     };
 
-    let columns = Paged::by("columns-page", visit, &change.columns).table(
+    let columns = PageOfRows::by("columns-page", visit, &change.columns).table(
         [Long("Column"), Long("Value")],
         html! {},
         |column| {
@@ -261,13 +261,13 @@ async fn part(
     }
 }
 
-fn headers(visit: &Visit, seen: &Seen<'_>) -> Markup {
+fn headers(visit: &Visit, seen: &MaskedRecord<'_>) -> Markup {
     let title = if seen.has_more_headers {
         "The first headers"
     } else {
         "Headers"
     };
-    let table = Paged::new(visit, &seen.headers).table(
+    let table = PageOfRows::new(visit, &seen.headers).table(
         [Long("Name"), Long("Value")],
         html! {},
         |(name, value)| {

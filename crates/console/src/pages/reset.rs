@@ -13,7 +13,7 @@ use crate::limits::CALL_PARTITIONS_MAX;
 use crate::problem::{Problem, Result};
 use crate::text::{self, count, known, plural};
 use crate::view::table::Column::{Long, Number};
-use crate::view::table::{Paged, cells};
+use crate::view::table::{PageOfRows, cells};
 use crate::view::{Page, form, link, time};
 use crate::visit::Visit;
 
@@ -193,7 +193,7 @@ fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
                 ". The nearest valid offset is used instead."
             }
         }
-        (Paged::new(visit, plan).table(columns, html! {}, |reset| {
+        (PageOfRows::new(visit, plan).table(columns, html! {}, |reset| {
             let change = known(reset.before, |old| format!("{:+}", reset.after.saturating_sub(old)));
             let new = html! {
                 (reset.after)

@@ -17,7 +17,7 @@ use crate::problem::{Problem, Result};
 use crate::records::Sight;
 use crate::text::{self, count, known, size};
 use crate::view::table::Column::{Action, Long, Number, Short};
-use crate::view::table::{Paged, cells, table};
+use crate::view::table::{PageOfRows, cells, table};
 use crate::view::time::{duration, now_ms, stamp};
 use crate::view::{Page, Tone, alert, badge, empty, facts, form, link, live, section};
 use crate::visit::Visit;
@@ -29,7 +29,7 @@ const UNKNOWN_TIME_MS: i64 = -1;
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let admin = &visit.cluster.admin;
     let inboxes = schedules::list(admin).await?;
-    let page = Paged::new(visit, &inboxes);
+    let page = PageOfRows::new(visit, &inboxes);
     let described = join_all(
         page.items
             .iter()

@@ -11,7 +11,7 @@ use crate::text::{self, compact, count, known, plural};
 use crate::view::diagram::{Diagram, Node};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::table::{Paged, cells};
+use crate::view::table::{PageOfRows, cells};
 use crate::view::{Page, empty, facts, form, link, live, section, state};
 use crate::visit::Visit;
 
@@ -69,7 +69,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
             ("Subtopologies", &application.subtopologies.len()),
         ]))
         (section("Topology", topology))
-        (section("Threads", Paged::new(visit, &application.members).table(columns, nothing, thread)))
+        (section("Threads", PageOfRows::new(visit, &application.members).table(columns, nothing, thread)))
     };
     let actions = html! { a.button href=(path(&["groups", id])) { "Offsets and lag" } };
     Ok(Page::new(id, live("application", content)).actions(actions))

@@ -8,7 +8,7 @@ use crate::problem::{Problem, Result};
 use crate::text::{self, known};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::table::{Paged, cells};
+use crate::view::table::{PageOfRows, cells};
 use crate::view::time::{ago, duration};
 use crate::view::{Page, alert, broker_link, empty, facts, form, link, live, section, state};
 use crate::visit::Visit;
@@ -47,7 +47,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let transaction = visit.cluster.admin.describe_transaction(id).await?;
-    let page = Paged::new(visit, &transaction.partitions);
+    let page = PageOfRows::new(visit, &transaction.partitions);
     let described = visit.cluster.admin.describe_producers(page.items).await;
     let (producers, problem) = with_problem(described);
     let notice = html! { @if let Some(problem) = &problem { (alert(problem)) } };

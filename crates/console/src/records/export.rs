@@ -19,7 +19,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::query::{Query, selected};
-use super::reader::Seen;
+use super::reader::MaskedRecord;
 use super::{Content, SHORT_WAIT_MS, consumer, csv, oversize_note};
 use crate::limits::{
     EXPORT_BATCH_BYTES_MAX, EXPORT_PIECE_BYTES, EXPORT_TIME, FILTER_STEP, HEADERS_MAX, STEP_TIMEOUT,
@@ -237,7 +237,7 @@ impl Export {
     }
 
     /// A page warns of records that are not decoded. A file cannot, and would lack a match or have empty cells.
-    fn unread_field(&self, seen: &Seen<'_>, is_match: bool) -> Option<String> {
+    fn unread_field(&self, seen: &MaskedRecord<'_>, is_match: bool) -> Option<String> {
         let columns = self
             .query
             .columns
@@ -255,7 +255,7 @@ impl Export {
         ))
     }
 
-    fn csv_line(&self, seen: &Seen<'_>) -> String {
+    fn csv_line(&self, seen: &MaskedRecord<'_>) -> String {
         let time = Some(seen.timestamp_ms)
             .filter(|ms| *ms >= 0)
             .map(date_time)
@@ -287,8 +287,8 @@ impl Export {
 }
 
 /// Returns a line that `klamm produce --json` reads.
-fn json_line(topic: &str, seen: &Seen<'_>) -> String {
-    let Seen {
+fn json_line(topic: &str, seen: &MaskedRecord<'_>) -> String {
+    let MaskedRecord {
         partition,
         offset,
         timestamp_ms,
@@ -304,7 +304,7 @@ fn json_line(topic: &str, seen: &Seen<'_>) -> String {
     )
 }
 
-fn headers(seen: &Seen<'_>) -> String {
+fn headers(seen: &MaskedRecord<'_>) -> String {
     let header = |(name, value): &(&[u8], Content<'_>)| {
         format!(
             r#"{{"name":{},{}}}"#,

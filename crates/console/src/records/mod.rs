@@ -22,11 +22,11 @@ use klamm_client::{
 pub(crate) use klamm_reader::Content;
 
 pub(crate) use self::export::{Format, export};
-pub(crate) use self::picker::{Picker, Uncommitted, record_at, uncommitted};
+pub(crate) use self::picker::{Picker, UncommittedReason, record_at, uncommitted};
 pub(crate) use self::query::{columns, partitions};
-pub(crate) use self::reader::{Reader, Seen};
+pub(crate) use self::reader::{MaskedRecord, Reader};
 pub(crate) use self::row::{Layout, OPERATION, Row};
-pub(crate) use self::search::{Found, search};
+pub(crate) use self::search::{SearchResult, search};
 pub(crate) use self::sent::find_copies;
 pub(crate) use self::sight::Sight;
 pub(crate) use self::tail::{News, Tail};

@@ -16,7 +16,7 @@ use crate::visit::Visit;
 
 /// Why consumers with `read_committed` do not get a record.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Uncommitted {
+pub(crate) enum UncommittedReason {
     /// Its transaction was aborted. A record that is no longer in the log looks the same.
     Aborted,
     /// It lies in or behind an open transaction.
@@ -47,13 +47,13 @@ impl Picker {
         &mut self,
         partition: i32,
         offset: i64,
-    ) -> Result<Result<Records, Uncommitted>> {
+    ) -> Result<Result<Records, UncommittedReason>> {
         let name = TopicPartition {
             topic: self.topic.clone(),
             partition,
         };
         if offset >= self.last_stable_offset(&name).await? {
-            return Ok(Err(Uncommitted::Undecided));
+            return Ok(Err(UncommittedReason::Undecided));
         }
 
         let is_fetched = self.fetched.as_ref().is_some_and(|(from, batch)| {
@@ -71,7 +71,7 @@ impl Picker {
         Ok(batch
             .filter(|batch| batch.header().base_offset <= offset)
             .cloned()
-            .ok_or(Uncommitted::Aborted))
+            .ok_or(UncommittedReason::Aborted))
     }
 
     async fn last_stable_offset(&mut self, name: &TopicPartition) -> Result<i64> {
@@ -113,7 +113,7 @@ pub(crate) async fn uncommitted(
     visit: &Visit,
     batch: &Records,
     offset: i64,
-) -> Result<Option<Uncommitted>> {
+) -> Result<Option<UncommittedReason>> {
     if !batch.header().attributes.is_transactional() {
         return Ok(None);
     }

@@ -7,7 +7,7 @@ use klamm_reader::{Boundary, Ranges};
 use super::phrase::Phrase;
 use super::reader::is_masked_at;
 use super::terms::Terms;
-use super::{Reader, Row, Seen};
+use super::{MaskedRecord, Reader, Row};
 use crate::address::Fields;
 use crate::cluster::Offsets;
 use crate::limits::{COLUMNS_MAX, READ_RECORDS_DEFAULT, SEARCH_PARTITIONS_MAX};
@@ -142,7 +142,7 @@ impl Query {
 
     /// Returns whether a record matches the key, all texts and the filter. It also notes the reasons for
     /// `into_warnings`.
-    pub(super) fn admits(&mut self, seen: &Seen<'_>) -> bool {
+    pub(super) fn admits(&mut self, seen: &MaskedRecord<'_>) -> bool {
         // Dead letters bring masks that their topic does not have.
         if !seen.mask.is_empty()
             && let Some(part) = self.masked_part(&seen.mask)

@@ -13,7 +13,7 @@ use crate::limits::{
     CALL_TIMEOUT, DECODED_BYTES_MAX, DECODED_MEMORY_MAX, HEADERS_MAX, SCAN_SLICE,
     UNKNOWN_SCHEMAS_MAX,
 };
-use crate::masks::{Cover, Described, MASKED, Mask, Wrapping};
+use crate::masks::{Cover, EnvelopeFields, MASKED, Mask, PayloadSchema};
 use crate::problem::Result;
 use crate::visit::Visit;
 
@@ -32,7 +32,7 @@ pub(crate) struct Reader {
 }
 
 /// A record without anything that its visitor must not see.
-pub(crate) struct Seen<'r> {
+pub(crate) struct MaskedRecord<'r> {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp_ms: i64,
@@ -82,7 +82,11 @@ impl Reader {
         self.sight.open(&self.topic, &self.reach, record)
     }
 
-    pub(crate) async fn read<'r>(&mut self, partition: i32, record: &Record<'r>) -> Seen<'r> {
+    pub(crate) async fn read<'r>(
+        &mut self,
+        partition: i32,
+        record: &Record<'r>,
+    ) -> MaskedRecord<'r> {
         // Decoding rarely waits. Other work shares this thread, and time limits act only at a pause.
         if self.paused.elapsed() > SCAN_SLICE {
             tokio::task::yield_now().await;
@@ -97,7 +101,7 @@ impl Reader {
             .headers
             .take(HEADERS_MAX)
             .map(|header| (header.key, Content::plain(header.value)));
-        let mut seen = Seen {
+        let mut seen = MaskedRecord {
             partition,
             offset: record.offset,
             timestamp_ms: record.timestamp,
@@ -127,7 +131,7 @@ impl Reader {
         &mut self,
         payload: Option<Payload<'_>>,
         content: &mut Content<'_>,
-    ) -> Option<Described> {
+    ) -> Option<PayloadSchema> {
         let payload = payload?;
         if !matches!(content, Content::Decoded(_)) {
             return None;
@@ -140,16 +144,16 @@ impl Reader {
     }
 }
 
-impl Seen<'_> {
-    fn hide(&mut self, key_schema: Option<&Described>, value_schema: Option<&Described>) {
+impl MaskedRecord<'_> {
+    fn hide(&mut self, key_schema: Option<&PayloadSchema>, value_schema: Option<&PayloadSchema>) {
         if !matches!(self.value, Content::Null) {
-            let wrapping = Wrapping::of(&self.value);
+            let wrapping = EnvelopeFields::of(&self.value);
             let cover = Cover::new(&self.mask, value_schema).within(wrapping.as_ref());
             let masked = self.value.text().and_then(|text| cover.value(text));
             self.value = masked.map_or(Content::Masked, Content::Decoded);
         }
 
-        let wrapping = Wrapping::of(&self.key);
+        let wrapping = EnvelopeFields::of(&self.key);
         let cover = Cover::new(&self.mask, key_schema)
             .within(wrapping.as_ref())
             .beside(value_schema);

@@ -4,7 +4,7 @@ use klamm_filter::{Json, Path};
 use klamm_reader::Change;
 use maud::Markup;
 
-use super::Seen;
+use super::MaskedRecord;
 use super::query::{columns, selected};
 use crate::address::Fields;
 use crate::limits::{COLUMNS_MAX, PREVIEW_BYTES};
@@ -44,7 +44,7 @@ pub(crate) enum Layout {
 }
 
 impl Row {
-    pub(super) fn new(seen: &Seen<'_>, chosen: &[Path]) -> Self {
+    pub(super) fn new(seen: &MaskedRecord<'_>, chosen: &[Path]) -> Self {
         let fields = seen.fields();
         let members = match fields.value() {
             Json::Object(members) => &members[..],

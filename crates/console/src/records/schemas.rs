@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::Masks;
 use crate::connect::{items, text};
 use crate::limits::{CALL_TIMEOUT, MARKED_SCHEMAS_MAX, SUBJECTS_OF_SCHEMA_MAX};
-use crate::masks::{Described, Marks};
+use crate::masks::{Marks, PayloadSchema};
 use crate::visit::Visit;
 
 pub(super) struct Schemas {
@@ -35,7 +35,7 @@ impl Schemas {
     }
 
     /// Describes a key or value that was decoded. `None` if that fails, and the data has to be hidden whole.
-    pub(super) async fn describe(&mut self, payload: Payload<'_>) -> Option<Described> {
+    pub(super) async fn describe(&mut self, payload: Payload<'_>) -> Option<PayloadSchema> {
         let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes))?;
         if !self.known.contains_key(&id) {
             let found = timeout(
@@ -54,7 +54,7 @@ impl Schemas {
             }
             self.known.insert(id, found.ok().map(Arc::new));
         }
-        Some(Described::new(self.known[&id].clone()?, payload))
+        Some(PayloadSchema::new(self.known[&id].clone()?, payload))
     }
 }
 

@@ -26,7 +26,7 @@ const ROUND_BYTES: usize = 4 << 20;
 const ROUND_SHARES_MAX: usize = 16;
 
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct SearchResult {
     pub(crate) rows: Vec<Row>,
     pub(crate) records_read: usize,
     /// The start of the next page; empty after the last one.
@@ -54,7 +54,7 @@ struct Search {
     is_backward: bool,
     /// The records that a search with a condition may still read; the field `read` has those of its last pages.
     read_max: usize,
-    found: Found,
+    found: SearchResult,
 }
 
 /// One partition's part in a search.
@@ -71,7 +71,7 @@ struct Window {
     matches: VecDeque<Row>,
 }
 
-pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
+pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<SearchResult> {
     let _turn = visit.search_turn().await;
     let query = Query::new(visit, topic).await?;
     let read_before = visit.fields.number("read")?.unwrap_or(0);
@@ -84,7 +84,7 @@ pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
         query,
         lanes: BTreeMap::new(),
         is_backward: !matches!(visit.fields.get("from"), "oldest" | "offset" | "time"),
-        found: Found::default(),
+        found: SearchResult::default(),
     };
     search.position(visit, &topic.name).await?;
 
@@ -266,7 +266,7 @@ impl Search {
         Ok(bytes)
     }
 
-    fn finish(mut self) -> Found {
+    fn finish(mut self) -> SearchResult {
         while self.found.rows.len() < PAGE_ROWS && self.take_next() {}
 
         let open = self
@@ -280,7 +280,7 @@ impl Search {
             .sum();
         let cursor = write_cursor(open);
         let mask = self.query.reader.mask().clone();
-        Found {
+        SearchResult {
             cursor,
             offsets_left,
             mask,

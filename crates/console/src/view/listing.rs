@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use maud::{Markup, Render, html};
 
-use super::table::{Column, Paged, frame};
+use super::table::{Column, PageOfRows, frame};
 use crate::visit::Visit;
 
 /// A phone has room for this many columns. A table with more turns each row into a card.
@@ -138,7 +138,7 @@ impl<'a, T> Listing<'a, T> {
 
         let has_cards =
             self.columns.iter().filter(|entry| !entry.is_minor).count() > PHONE_COLUMNS_MAX;
-        let page = Paged::by(self.page_field, self.visit, &self.rows);
+        let page = PageOfRows::by(self.page_field, self.visit, &self.rows);
         // `around` adds the links to other pages, and calls the closure only if there are rows.
         page.around(nothing, || {
             frame(

@@ -24,7 +24,7 @@ pub(crate) enum Column {
 }
 
 /// The rows of a list that one page shows.
-pub(crate) struct Paged<'a, T> {
+pub(crate) struct PageOfRows<'a, T> {
     pub(crate) items: &'a [T],
     visit: &'a Visit,
     field: &'static str,
@@ -69,7 +69,7 @@ pub(crate) fn row(columns: &[Column], cells: &[Markup]) -> Markup {
     html! { tr { @for ((class, label), cell) in cells { td.(class) data-label=(label) { (cell) } } } }
 }
 
-impl<'a, T> Paged<'a, T> {
+impl<'a, T> PageOfRows<'a, T> {
     pub(crate) fn new(visit: &'a Visit, all: &'a [T]) -> Self {
         Self::by("page", visit, all)
     }

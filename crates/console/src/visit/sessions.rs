@@ -66,7 +66,7 @@ pub(crate) struct Session {
 }
 
 /// The state of a stream's session.
-pub(crate) enum Standing {
+pub(crate) enum SessionState {
     Valid(Arc<User>),
     /// The browser has to ask again, so that its tokens can be refreshed.
     Stale,
@@ -249,13 +249,13 @@ impl Sessions {
 
     /// Looks at the session of a stream. `delay` lies between 0 and 1, and differs from stream to stream, so that
     /// the pages of one browser do not ask several consoles for a refresh at once.
-    pub(crate) async fn standing(&self, token: Option<Token>, delay: f64) -> Result<Standing> {
+    pub(crate) async fn standing(&self, token: Option<Token>, delay: f64) -> Result<SessionState> {
         let now = Instant::now();
         if self.seal.is_none() {
             return Ok(self
                 .user(token, now)
                 .await?
-                .map_or(Standing::Ended, Standing::Valid));
+                .map_or(SessionState::Ended, SessionState::Valid));
         }
 
         let session = token
@@ -267,15 +267,15 @@ impl Sessions {
             ..
         }) = session
         else {
-            return Ok(Standing::Ended);
+            return Ok(SessionState::Ended);
         };
 
         let grant = grant.lock().await;
         let due = grant.stale + (grant.expires - grant.stale).mul_f64(delay / 2.0);
         Ok(if now < due {
-            Standing::Valid(user)
+            SessionState::Valid(user)
         } else {
-            Standing::Stale
+            SessionState::Stale
         })
     }
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_controller::{
-    Appended, ConfigChanges, ConfigRules, Controller, ControllerConfig, Decision, EffectiveConfig,
-    Step, bootstrap_records,
+    AppendPosition, ConfigChanges, ConfigRules, Controller, ControllerConfig, Decision,
+    EffectiveConfig, Step, bootstrap_records,
 };
 use klamm_metadata::configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
 use klamm_metadata::features::supported_features;
@@ -187,7 +187,7 @@ impl Cluster {
         let (offset, now_ms) = (self.next_offset, self.now_ms);
         self.controller
             .apply_all(
-                Appended {
+                AppendPosition {
                     offset,
                     timestamp_ms: now_ms,
                     now_ms,

@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use klamm_controller::{Appended, Decision, Step};
+use klamm_controller::{AppendPosition, Decision, Step};
 use klamm_metadata::MetadataRecord;
 use klamm_metadata::log_batch::{BatchContents, LogBatch, decode_batch};
 use klamm_protocol::messages::assign_replicas_to_dirs_request as assign;
@@ -216,7 +216,7 @@ fn kafkas_logs_are_followed_and_decided_again() {
             }
             for (offset, record) in (batch.base_offset..).zip(records) {
                 let timestamp_ms = batch.timestamp_ms;
-                let appended = Appended {
+                let appended = AppendPosition {
                     offset,
                     timestamp_ms,
                     now_ms: timestamp_ms,

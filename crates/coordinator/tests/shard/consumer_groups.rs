@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_coordinator::{
-    Answer, ConsumerGroupSettings, GroupJob, GroupSettings, MigrationPolicy, Ranged, Response,
-    Shard, Step,
+    Answer, BoundedSetting, ConsumerGroupSettings, GroupJob, GroupSettings, MigrationPolicy,
+    Response, Shard, Step,
 };
 use klamm_metadata::MetadataRecord;
 use klamm_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -36,7 +36,7 @@ const FIRST_CLASSIC: usize = 4;
 /// Replaying the whole log takes far longer than a step.
 const STEPS_PER_REPLAY: usize = 10;
 
-type Owned = BTreeMap<Uuid, BTreeSet<i32>>;
+type PartitionsByTopic = BTreeMap<Uuid, BTreeSet<i32>>;
 
 #[derive(Debug, Clone)]
 enum Op {
@@ -110,7 +110,7 @@ struct Member {
     epoch: i32,
     subscription: usize,
     /// What it reads.
-    owned: Owned,
+    owned: PartitionsByTopic,
     /// A full request is due: it joins, or does not know what became of the last.
     is_new: bool,
     /// A classic member that has joined and has yet to fetch its assignment.
@@ -143,7 +143,7 @@ impl World {
     }
 
     fn with(inline_work_max: usize, migration_policy: MigrationPolicy) -> Self {
-        let range = |default| Ranged {
+        let range = |default| BoundedSetting {
             default,
             min: 0,
             max: i32::MAX,
@@ -493,9 +493,9 @@ impl World {
         }
     }
 
-    fn assignment(&self, bytes: &[u8]) -> Owned {
+    fn assignment(&self, bytes: &[u8]) -> PartitionsByTopic {
         let Some((_, fields)) = bytes.split_first_chunk::<2>() else {
-            return Owned::new();
+            return PartitionsByTopic::new();
         };
         let assignment =
             ConsumerProtocolAssignment::decode(&mut Reader::new(fields), 3).expect("an assignment");

@@ -101,7 +101,7 @@ struct Client {
 
 /// What a request was about.
 #[derive(Debug, Clone)]
-enum Asked {
+enum RequestKind {
     Join {
         client: usize,
     },
@@ -123,7 +123,7 @@ struct World {
     driver: Driver,
     settings: GroupSettings,
     clients: Vec<Client>,
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, RequestKind>,
     answered: BTreeSet<u64>,
     /// By generation, since the last restart: who was told to assign.
     leaders: BTreeMap<i32, String>,
@@ -206,7 +206,7 @@ impl World {
         self.compare_with_replay();
     }
 
-    fn drive(&mut self, asked: Asked, step: Step<'_>, events: &mut Vec<Event>) {
+    fn drive(&mut self, asked: RequestKind, step: Step<'_>, events: &mut Vec<Event>) {
         self.asked.insert(self.driver.last_request(), asked);
         self.driver.drive(step, events);
     }
@@ -247,7 +247,7 @@ impl World {
             .driver
             .shard
             .join_group(&context, &request, self.random);
-        self.drive(Asked::Join { client }, step, events);
+        self.drive(RequestKind::Join { client }, step, events);
     }
 
     fn sync(&mut self, client: usize, generation_by: i32, events: &mut Vec<Event>) {
@@ -273,7 +273,7 @@ impl World {
         };
         // A static member gets what was given to the one whose place it took.
         let member_id = INSTANCES[client].is_none().then_some(id);
-        let asked = Asked::Sync {
+        let asked = RequestKind::Sync {
             member_id,
             generation: generation_id,
         };
@@ -292,7 +292,7 @@ impl World {
         };
         let context = self.driver.context(4, "client");
         let step = self.driver.shard.heartbeat(&context, &request);
-        self.drive(Asked::Other, step, events);
+        self.drive(RequestKind::Other, step, events);
     }
 
     fn leave(&mut self, client: usize, events: &mut Vec<Event>) {
@@ -307,7 +307,7 @@ impl World {
         };
         let context = self.driver.context(5, "client");
         let step = self.driver.shard.leave_group(&context, &request);
-        self.drive(Asked::Other, step, events);
+        self.drive(RequestKind::Other, step, events);
     }
 
     fn commit(&mut self, member_id: &str, generation: i32, events: &mut Vec<Event>) {
@@ -330,14 +330,14 @@ impl World {
         };
         let context = self.driver.context(9, "client");
         let step = self.driver.shard.offset_commit(&context, &request);
-        self.drive(Asked::Commit { offset }, step, events);
+        self.drive(RequestKind::Commit { offset }, step, events);
     }
 
     fn fetch(&mut self, events: &mut Vec<Event>) {
         let context = self.driver.context(9, "client");
         let step = self.driver.shard.offset_fetch(&context, &fetch_all(), true);
         self.drive(
-            Asked::Fetch {
+            RequestKind::Fetch {
                 at_least: Some(self.acknowledged),
             },
             step,
@@ -351,7 +351,7 @@ impl World {
         if step.write.is_some() {
             self.forget_offsets();
         }
-        self.drive(Asked::Other, step, events);
+        self.drive(RequestKind::Other, step, events);
     }
 
     /// Fetches that still wait may find nothing, and commits that still wait are deleted already.
@@ -359,8 +359,8 @@ impl World {
         self.acknowledged = -1;
         for asked in self.asked.values_mut() {
             match asked {
-                Asked::Fetch { at_least } => *at_least = None,
-                Asked::Commit { offset } => *offset = -1,
+                RequestKind::Fetch { at_least } => *at_least = None,
+                RequestKind::Commit { offset } => *offset = -1,
                 _ => {}
             }
         }
@@ -410,11 +410,11 @@ impl World {
             "{request:?} is answered twice"
         );
         match (self.asked[&request.0].clone(), response) {
-            (Asked::Join { client }, Response::JoinGroup(response)) => {
+            (RequestKind::Join { client }, Response::JoinGroup(response)) => {
                 self.check_join(client, &response)
             }
             (
-                Asked::Sync {
+                RequestKind::Sync {
                     member_id,
                     generation,
                 },
@@ -423,7 +423,7 @@ impl World {
                 self.is_log_behind |= response.error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE;
                 self.check_assignment(member_id.as_deref(), generation, &response.assignment);
             }
-            (Asked::Commit { offset }, Response::OffsetCommit(response)) => {
+            (RequestKind::Commit { offset }, Response::OffsetCommit(response)) => {
                 if response.topics[0].partitions[0].error_code == ErrorCode::NONE {
                     let is_committed = |at: &i64| *at < self.driver.committed as i64;
                     assert!(
@@ -434,7 +434,7 @@ impl World {
                 }
             }
             (
-                Asked::Fetch {
+                RequestKind::Fetch {
                     at_least: Some(at_least),
                 },
                 Response::OffsetFetch(response),
@@ -449,8 +449,8 @@ impl World {
                     self.acknowledged = self.acknowledged.max(found);
                 }
             }
-            (Asked::Fetch { at_least: None }, Response::OffsetFetch(_)) => {}
-            (Asked::Other, _) => {}
+            (RequestKind::Fetch { at_least: None }, Response::OffsetFetch(_)) => {}
+            (RequestKind::Other, _) => {}
             (asked, response) => panic!("{asked:?} is answered with {response:?}"),
         }
     }

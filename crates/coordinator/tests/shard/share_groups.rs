@@ -3,7 +3,7 @@
 
 use klamm_coordinator::assignor::Partitions;
 use klamm_coordinator::{
-    Answer, GroupSettings, Ranged, RequestContext, Response, Shard, ShareGroupSettings,
+    Answer, BoundedSetting, GroupSettings, RequestContext, Response, Shard, ShareGroupSettings,
     ShareStateStart, Step,
 };
 use klamm_metadata::MetadataRecord;
@@ -23,7 +23,7 @@ const TOPIC: Uuid = Uuid([3; 16]);
 const SESSION_MS: i64 = 10_000;
 
 fn driver(partitions: std::ops::Range<i32>) -> Driver {
-    let at_once = |default| Ranged {
+    let at_once = |default| BoundedSetting {
         default,
         min: 0,
         max: i32::MAX,

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_coordinator::{
-    Answer, GroupJob, GroupSettings, Ranged, Response, Shard, StreamsGroupSettings,
+    Answer, BoundedSetting, GroupJob, GroupSettings, Response, Shard, StreamsGroupSettings,
 };
 use klamm_metadata::MetadataRecord;
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -114,7 +114,7 @@ impl World {
     }
 
     fn with_inline_work_max(inline_work_max: usize) -> Self {
-        let range = |default| Ranged {
+        let range = |default| BoundedSetting {
             default,
             min: 0,
             max: i32::MAX,

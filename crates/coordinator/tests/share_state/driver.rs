@@ -13,13 +13,13 @@ pub(crate) const SETTINGS: ShareStateSettings = ShareStateSettings {
 };
 
 /// Key and value as they are stored.
-pub(crate) type Stored = (Vec<u8>, Option<Vec<u8>>);
+pub(crate) type StoredRecord = (Vec<u8>, Option<Vec<u8>>);
 
 /// A shard and its log.
 pub(crate) struct Driver {
     pub(crate) shard: ShareStateShard,
     pub(crate) now_ms: i64,
-    pub(crate) log: Vec<Stored>,
+    pub(crate) log: Vec<StoredRecord>,
     pub(crate) holds_commits: bool,
     next_request: u64,
 }
@@ -120,7 +120,7 @@ impl Driver {
     }
 }
 
-pub(crate) fn stored(record: &ShareStateRecord) -> Stored {
+pub(crate) fn stored(record: &ShareStateRecord) -> StoredRecord {
     let (mut key, mut value) = (Writer::new(), Writer::new());
     record.encode_key(&mut key).expect("a key can be written");
     let has_value = record

@@ -7,10 +7,10 @@ use klamm_protocol::coordinator_record::{ShareKey, ShareValue};
 use klamm_protocol::messages::ShareUpdateValue;
 use klamm_records::{RecordIter, batches};
 
-use crate::share_state::driver::{Driver, SETTINGS, Stored};
+use crate::share_state::driver::{Driver, SETTINGS, StoredRecord};
 
 /// Every record of `__share_group_state-N`.
-fn golden(partition: i32) -> Vec<Stored> {
+fn golden(partition: i32) -> Vec<StoredRecord> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol/golden/files");
     let file = format!("{folder}/__share_group_state-{partition}/00000000000000000000.log");
     let bytes = std::fs::read(file).expect("the golden log");

@@ -10,11 +10,11 @@ use klamm_coordinator::{
 use klamm_protocol::{ErrorCode, Writer};
 
 /// A record's key and value.
-type Stored = (Vec<u8>, Option<Vec<u8>>);
+type StoredRecord = (Vec<u8>, Option<Vec<u8>>);
 
 pub(crate) struct Coordinator {
     pub(crate) shard: TransactionShard,
-    pub(crate) log: Vec<Stored>,
+    pub(crate) log: Vec<StoredRecord>,
     pub(crate) now_ms: i64,
     /// By how much the wall clock has been set back.
     pub(crate) set_back_ms: i64,

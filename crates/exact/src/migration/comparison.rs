@@ -16,7 +16,7 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// The progress of a comparison.
 #[derive(Debug, Clone, Copy)]
-pub enum Comparing {
+pub enum ComparisonProgress {
     /// It reads the records.
     Records {
         /// The partitions that are compared.
@@ -57,7 +57,7 @@ impl Move {
     pub async fn compare(
         &self,
         last: Option<i64>,
-        tell: &mut dyn FnMut(Comparing),
+        tell: &mut dyn FnMut(ComparisonProgress),
     ) -> Result<Verdict, Error> {
         let records = self.compare_records(last, tell).await?;
         self.compare_definitions(records).await
@@ -67,7 +67,7 @@ impl Move {
     pub(super) async fn complete_and_compare(
         &self,
         last: Option<i64>,
-        tell: &mut dyn FnMut(Comparing),
+        tell: &mut dyn FnMut(ComparisonProgress),
     ) -> Result<Verdict, Error> {
         let records = self.compare_records(last, tell).await?;
         // Producers register schemas until they are fenced, and quotas would have slowed the comparison.
@@ -78,12 +78,12 @@ impl Move {
     async fn compare_records(
         &self,
         last: Option<i64>,
-        tell: &mut dyn FnMut(Comparing),
+        tell: &mut dyn FnMut(ComparisonProgress),
     ) -> Result<Comparison, Error> {
-        let mut progress = |done, total| tell(Comparing::Records { done, total });
+        let mut progress = |done, total| tell(ComparisonProgress::Records { done, total });
         let records = self.mirror.compare(last, &mut progress).await?;
 
-        tell(Comparing::Definitions);
+        tell(ComparisonProgress::Definitions);
         Ok(records)
     }
 

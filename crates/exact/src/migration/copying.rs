@@ -23,7 +23,7 @@ const PROBLEM_PATIENCE: Duration = Duration::from_secs(10);
 const GIVING_UP: Duration = Duration::from_secs(60);
 
 /// A move whose new cluster has the definitions, and is ready for the records.
-pub struct Copying<'m> {
+pub struct CopyPhase<'m> {
     both: &'m Move,
     /// Whether an earlier run has made copies.
     continues: bool,
@@ -68,20 +68,20 @@ impl Move {
     }
 
     /// Gives the new cluster the definitions. The user has seen the plan of this outlook.
-    pub async fn begin_copying(&self, outlook: &Outlook) -> Result<Copying<'_>, Error> {
+    pub async fn begin_copying(&self, outlook: &Outlook) -> Result<CopyPhase<'_>, Error> {
         let continues = !self.mirror.roles().await?.is_empty();
 
         // The ACLs guard the copies from their first record on.
         self.copy_definitions(Quotas::Later, &outlook.plan.changes)
             .await?;
-        Ok(Copying {
+        Ok(CopyPhase {
             both: self,
             continues,
         })
     }
 }
 
-impl Copying<'_> {
+impl CopyPhase<'_> {
     /// Copies records and definitions until the move is finished, or until `tell` breaks. It may be dropped at any
     /// time. With `gives_up`, problems that last for a minute are a failure.
     pub async fn run(

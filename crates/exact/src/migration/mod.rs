@@ -12,8 +12,8 @@ mod error;
 mod sides;
 mod switch;
 
-pub use self::comparison::{Comparing, Verdict};
-pub use self::copying::{Copying, End, Progress};
+pub use self::comparison::{ComparisonProgress, Verdict};
+pub use self::copying::{CopyPhase, End, Progress};
 pub use self::error::Error;
 pub use self::sides::{Move, NEW, Notice, OLD, Outlook, Side, check_movable};
-pub use self::switch::{Compared, Switch, SwitchOptions};
+pub use self::switch::{ComparedSwitch, Switch, SwitchOptions};

@@ -2,7 +2,7 @@
 //!
 //! The comparison comes between the fence and the promotion. Neither side changes then, and a difference can still be
 //! answered with [`Move::cancel`]. The caller can stop after each step: [`Switch::prepare`],
-//! [`Switch::compare`] and [`Compared::finish`].
+//! [`Switch::compare`] and [`ComparedSwitch::finish`].
 //!
 //! A *copy* is a topic of the new cluster that mirrors one of the old. The *fence* stops the writes to the old
 //! topics, and the *promotion* makes the copies writable. A copy's *role* says how far it has come.
@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use super::sides::Quotas;
-use super::{Comparing, Error, Move, Outlook, Verdict, check_movable};
+use super::{ComparisonProgress, Error, Move, Outlook, Verdict, check_movable};
 use crate::{MirrorRole, Promotion};
 
 /// The options of a switch.
@@ -37,7 +37,7 @@ pub struct Switch<'m> {
 }
 
 /// A switch whose sides have been compared.
-pub struct Compared<'m> {
+pub struct ComparedSwitch<'m> {
     switch: Switch<'m>,
     verdict: Verdict,
 }
@@ -120,7 +120,10 @@ impl<'m> Switch<'m> {
     }
 
     /// Stops the writes to the old cluster, copies the rest, and compares both sides.
-    pub async fn compare(self, tell: &mut dyn FnMut(Comparing)) -> Result<Compared<'m>, Error> {
+    pub async fn compare(
+        self,
+        tell: &mut dyn FnMut(ComparisonProgress),
+    ) -> Result<ComparedSwitch<'m>, Error> {
         let both = self.both;
         let last = self.options.last;
 
@@ -144,7 +147,7 @@ impl<'m> Switch<'m> {
             // nothing is copied.
             Stage::Finished => both.compare(last, tell).await?,
         };
-        Ok(Compared {
+        Ok(ComparedSwitch {
             switch: self,
             verdict,
         })
@@ -190,7 +193,7 @@ impl<'m> Switch<'m> {
     }
 }
 
-impl Compared<'_> {
+impl ComparedSwitch<'_> {
     /// Returns the result of the comparison.
     pub fn verdict(&self) -> &Verdict {
         &self.verdict

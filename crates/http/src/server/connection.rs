@@ -47,8 +47,8 @@ pub(super) struct Port {
 /// If the user has too many requests under way. The answer should have the status 429.
 pub fn charge_connection(request: &Extensions, user: Option<&str>) -> Result<(), Spent> {
     // There is nothing to count once the client has hung up.
-    if let Some(busy) = request.get::<Weak<Busy>>().and_then(Weak::upgrade) {
-        let Busy(connection) = &*busy;
+    if let Some(busy) = request.get::<Weak<BusyGuard>>().and_then(Weak::upgrade) {
+        let BusyGuard(connection) = &*busy;
         let share = connection.port.budget.take(user)?;
         connection.place.move_to_budget(share);
     }
@@ -91,7 +91,7 @@ impl Connection {
             request.extensions_mut().insert(peer);
             // The answer's body owns `busy`. The request gets a weak reference for `charge_connection`, so a handler
             // that keeps the request does not keep the connection busy.
-            let busy = Arc::new(Busy::new(this.clone()));
+            let busy = Arc::new(BusyGuard::new(this.clone()));
             request.extensions_mut().insert(Arc::downgrade(&busy));
             let answer = (this.port.handler)(request.map(Body::new));
             async move { Ok::<_, Infallible>(answer.await.map(|body| Answer { body, busy })) }
@@ -154,9 +154,9 @@ impl Connection {
 }
 
 /// Marks a connection as busy from a request's head to the end of its answer.
-struct Busy(Arc<Connection>);
+struct BusyGuard(Arc<Connection>);
 
-impl Busy {
+impl BusyGuard {
     fn new(connection: Arc<Connection>) -> Self {
         connection.has_had_request.store(true, Ordering::Relaxed);
         connection.place.set_busy(true);
@@ -164,7 +164,7 @@ impl Busy {
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.0.place.set_busy(false);
     }
@@ -173,7 +173,7 @@ impl Drop for Busy {
 /// The body of an answer. One of unknown length is a stream, and ends when the server stops.
 struct Answer {
     body: Body,
-    busy: Arc<Busy>,
+    busy: Arc<BusyGuard>,
 }
 
 impl HttpBody for Answer {

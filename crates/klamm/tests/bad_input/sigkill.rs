@@ -13,14 +13,14 @@ const KILLS: usize = 6;
 const RECORDS_PER_LIFE: usize = 700;
 
 /// What a producer was told: the record's number by its offset.
-type Acknowledged = BTreeMap<i64, usize>;
+type AcknowledgedRecords = BTreeMap<i64, usize>;
 
 /// Sends numbered records until enough are acknowledged in each life of the broker, which is killed with
 /// records in flight.
 async fn produce_through_kills(
     settings: &[(&str, &str)],
     data: &std::path::Path,
-) -> (Acknowledged, Broker) {
+) -> (AcknowledgedRecords, Broker) {
     // The broker comes back at the same address. The next port is the controller's.
     let address = format!("127.0.0.1:{}", free_ports_from(&[0, 1]).unwrap());
     let options = ["--data", data.to_str().unwrap()];
@@ -35,7 +35,7 @@ async fn produce_through_kills(
     ]
     .concat();
     let producer = Producer::new(ProducerConfig::from_properties(properties).unwrap()).unwrap();
-    let (mut acknowledged, mut sent) = (Acknowledged::new(), 0);
+    let (mut acknowledged, mut sent) = (AcknowledgedRecords::new(), 0);
     for _ in 0..KILLS {
         let mut deliveries = Vec::new();
         for _ in 0..RECORDS_PER_LIFE * 2 {
@@ -59,7 +59,10 @@ async fn produce_through_kills(
     (acknowledged, broker)
 }
 
-async fn note(acknowledged: &mut Acknowledged, deliveries: Vec<(usize, klamm_client::Delivery)>) {
+async fn note(
+    acknowledged: &mut AcknowledgedRecords,
+    deliveries: Vec<(usize, klamm_client::Delivery)>,
+) {
     for (number, delivery) in deliveries {
         let delivered = delivery
             .await
@@ -71,7 +74,7 @@ async fn note(acknowledged: &mut Acknowledged, deliveries: Vec<(usize, klamm_cli
     }
 }
 
-fn run(settings: &[(&str, &str)]) -> (Acknowledged, Vec<usize>) {
+fn run(settings: &[(&str, &str)]) -> (AcknowledgedRecords, Vec<usize>) {
     let data = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -95,7 +98,7 @@ fn run(settings: &[(&str, &str)]) -> (Acknowledged, Vec<usize>) {
 }
 
 /// Every acknowledged record is where it was said to be.
-fn check_acknowledged(acknowledged: &Acknowledged, read: &[usize]) {
+fn check_acknowledged(acknowledged: &AcknowledgedRecords, read: &[usize]) {
     assert!(
         acknowledged.len() > KILLS * RECORDS_PER_LIFE,
         "{}",

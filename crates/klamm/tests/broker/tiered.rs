@@ -14,12 +14,12 @@ use crate::broker::groups::start_quick;
 use crate::broker::released::unpack;
 
 /// A broker with two log directories, its store, and the topic `t`.
-struct Tiered {
+struct TieredBroker {
     broker: Broker,
     root: TempDir,
 }
 
-impl Tiered {
+impl TieredBroker {
     fn start(settings: &[&str]) -> Self {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("store")).unwrap();
@@ -198,7 +198,7 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn evicted_records_are_found_by_offset_and_time_and_by_share_groups() {
-    let it = Tiered::start(TIERED);
+    let it = TieredBroker::start(TIERED);
     it.produce(0..150);
     it.wait_for_eviction();
     it.assert_holds(0..150);
@@ -235,7 +235,7 @@ fn evicted_records_are_found_by_offset_and_time_and_by_share_groups() {
 
 #[tokio::test]
 async fn a_transaction_stays_aborted_across_tiers_directories_and_lost_checkpoints() {
-    let it = Tiered::start(TIERED);
+    let it = TieredBroker::start(TIERED);
     let settings = [
         ("bootstrap.servers", &*it.broker.address),
         ("transactional.id", "id"),
@@ -286,7 +286,7 @@ async fn a_transaction_stays_aborted_across_tiers_directories_and_lost_checkpoin
 
 #[test]
 fn deleted_records_expired_segments_and_deleted_topics_leave_the_store() {
-    let it = Tiered::start(TIERED);
+    let it = TieredBroker::start(TIERED);
     it.produce(0..200);
     it.wait_for_eviction();
     let first = it.remote_segments().remove(0);
@@ -328,7 +328,7 @@ fn deleted_records_expired_segments_and_deleted_topics_leave_the_store() {
 #[test]
 fn an_undeleted_topic_has_its_remote_segments() {
     let settings = [TIERED, &["file.delete.delay.ms=3600000"]].concat();
-    let tiered = Tiered::start(&settings);
+    let tiered = TieredBroker::start(&settings);
     tiered.produce(0..200);
     tiered.wait_for_eviction();
     let remote_segments = tiered.remote_segments();
@@ -364,7 +364,7 @@ fn an_undeleted_topic_has_its_remote_segments() {
 
 #[test]
 fn tiering_is_turned_on_paused_and_turned_off() {
-    let it = Tiered::start(&[]);
+    let it = TieredBroker::start(&[]);
     it.produce(0..100);
     it.set(TIERED);
     it.wait_for_eviction();
@@ -403,7 +403,7 @@ fn tiering_is_turned_on_paused_and_turned_off() {
 
 #[test]
 fn a_topic_that_was_compacted_is_read_across_its_gaps() {
-    let it = Tiered::start(&["cleanup.policy=compact", "min.cleanable.dirty.ratio=0"]);
+    let it = TieredBroker::start(&["cleanup.policy=compact", "min.cleanable.dirty.ratio=0"]);
     [0..100, 20..200]
         .into_iter()
         .for_each(|numbers| it.produce(numbers));
@@ -418,7 +418,7 @@ fn a_topic_that_was_compacted_is_read_across_its_gaps() {
 
 #[test]
 fn quotas_hold_copies_and_reads_back_until_they_are_raised() {
-    let it = Tiered::start(TIERED);
+    let it = TieredBroker::start(TIERED);
     let limit = |what, bytes| {
         it.broker.out(&[
             "config",
@@ -447,7 +447,7 @@ fn quotas_hold_copies_and_reads_back_until_they_are_raised() {
 #[test]
 fn the_metadata_topic_survives_clients_growth_and_trimming() {
     const METADATA: &str = "__remote_log_metadata";
-    let it = Tiered::start(&[]);
+    let it = TieredBroker::start(&[]);
     it.broker
         .klamm_with_input(&["produce", METADATA, "-p", "0"], b"no segment\nnor this\n");
     assert_eq!(
@@ -479,7 +479,7 @@ fn the_metadata_topic_survives_clients_growth_and_trimming() {
 
 #[test]
 fn verify_finds_damaged_and_missing_objects() {
-    let it = Tiered::start(TIERED);
+    let it = TieredBroker::start(TIERED);
     it.produce(0..150);
     it.wait_for_eviction();
     let (sound, segments) = (it.verify(), it.remote_segments());
@@ -524,7 +524,7 @@ fn verify_finds_damaged_and_missing_objects() {
 fn the_store_of_a_release_is_read_continued_and_emptied() {
     let root = tempfile::tempdir().unwrap();
     unpack("released-tier.tar.gz", root.path());
-    let it = Tiered {
+    let it = TieredBroker {
         broker: launch(root.path()),
         root,
     };
@@ -564,7 +564,7 @@ fn a_store_that_is_not_the_clusters_gets_no_copy() {
             [127, 0, 0, 1],
             klamm_harness::process::free_port().unwrap(),
         ));
-        let it = Tiered {
+        let it = TieredBroker {
             broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]),
             root,
         };
@@ -605,7 +605,7 @@ fn a_topic_that_is_deleted_while_the_store_is_away_leaves_the_right_store() {
     fs::create_dir(&store).unwrap();
     let metrics =
         std::net::SocketAddr::from(([127, 0, 0, 1], klamm_harness::process::free_port().unwrap()));
-    let it = Tiered {
+    let it = TieredBroker {
         broker: launch_with(root.path(), &[&format!("klamm.metrics.listener={metrics}")]),
         root,
     };
@@ -648,7 +648,7 @@ fn the_copy_lag_grows_while_a_copy_waits() {
         &*format!("klamm.metrics.listener={metrics}"),
         "remote.log.manager.copy.max.bytes.per.second=1",
     ];
-    let it = Tiered {
+    let it = TieredBroker {
         broker: launch_with(root.path(), &settings),
         root,
     };
@@ -703,7 +703,7 @@ fn metric(address: std::net::SocketAddr, name: &str) -> f64 {
 /// To a follower with a store of its own, the leader's copies look like this.
 #[test]
 fn a_segment_is_evicted_only_if_this_store_has_its_copy() {
-    let it = Tiered::start(&[TIERED[0]]);
+    let it = TieredBroker::start(&[TIERED[0]]);
     it.produce(0..200);
     until("the closed segments to be copied", || {
         it.json(&["topic", "describe", "t"])["partitions"][0]["remote_segments"]
@@ -725,7 +725,7 @@ fn a_segment_is_evicted_only_if_this_store_has_its_copy() {
 
 #[test]
 fn a_log_start_at_the_first_segment_survives_a_stop() {
-    let mut it = Tiered::start(&[TIERED[0], "local.retention.ms=1"]);
+    let mut it = TieredBroker::start(&[TIERED[0], "local.retention.ms=1"]);
     it.produce(0..50);
     until("an empty local log", || it.local_segments() == [50]);
     it.broker.out(&[
@@ -753,7 +753,7 @@ fn retention_applies_while_the_metadata_topic_cannot_be_created() {
         "log.initial.task.delay.ms=1",
         "log.retention.check.interval.ms=30",
     ];
-    let it = Tiered {
+    let it = TieredBroker {
         broker: start_quick(data.path(), &settings),
         root: data,
     };

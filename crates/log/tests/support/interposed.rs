@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 #[derive(Clone)]
 pub(crate) struct InterposedDisk {
     disk: SimulatedDisk,
-    expected: Arc<Mutex<Option<Expected>>>,
+    expected: Arc<Mutex<Option<ExpectedOperation>>>,
 }
 
-struct Expected {
+struct ExpectedOperation {
     moment: Moment,
     path_contains: &'static str,
     act: Box<dyn FnOnce() + Send>,
@@ -49,7 +49,7 @@ impl InterposedDisk {
         path_contains: &'static str,
         act: impl FnOnce() + Send + 'static,
     ) {
-        *self.expected.lock() = Some(Expected {
+        *self.expected.lock() = Some(ExpectedOperation {
             moment,
             path_contains,
             act: Box::new(act),
@@ -61,8 +61,8 @@ impl InterposedDisk {
         self.expected.lock().is_none()
     }
 
-    fn take(&self, moment: Moment, path: &Path) -> Option<Expected> {
-        let is_meant = |expected: &mut Expected| {
+    fn take(&self, moment: Moment, path: &Path) -> Option<ExpectedOperation> {
+        let is_meant = |expected: &mut ExpectedOperation| {
             expected.moment == moment && path.to_string_lossy().contains(expected.path_contains)
         };
         self.expected.lock().take_if(is_meant)

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use klamm_net::peer::{Authenticator, Begun, Exchange, LoginError};
+use klamm_net::peer::{Authenticator, Exchange, LoginError, StartedExchange};
 use klamm_net::{BoxFuture, SecuritySettings, SettingError};
 use klamm_security::jaas::LoginModule;
 use klamm_security::sasl::{Acceptor, Identity, Mechanism, Refusal, Step};
@@ -103,7 +103,7 @@ impl Service for Keytab {
     }
 
     fn accept(&self) -> Box<dyn Acceptor> {
-        Box::new(Accepting {
+        Box::new(AcceptorContext {
             context: ServerCtx::new(Some(self.key.clone())),
             has_offered: false,
         })
@@ -111,12 +111,12 @@ impl Service for Keytab {
 }
 
 #[derive(Debug)]
-struct Accepting {
+struct AcceptorContext {
     context: ServerCtx,
     has_offered: bool,
 }
 
-impl Acceptor for Accepting {
+impl Acceptor for AcceptorContext {
     fn respond(&mut self, message: &[u8]) -> Result<Step, Refusal> {
         // The client learns only that its credentials are invalid. The texts of `Logged` and `Untold` are for the log.
         let refused = |error| Refusal::Logged(one_line(error));
@@ -171,7 +171,7 @@ struct Initiator {
 
 impl Initiator {
     /// Returns the client's side of an exchange, and its first message. Waits for the KDC.
-    fn ticket(&self, host: &str) -> Result<Begun, LoginError> {
+    fn ticket(&self, host: &str) -> Result<StartedExchange, LoginError> {
         let own =
             credential(self.module.option("principal"), CredUsage::Initiate).map_err(|error| {
                 let error = one_line(error);
@@ -199,7 +199,7 @@ impl Initiator {
             .unwrap_or_default();
 
         Ok((
-            Box::new(Initiating {
+            Box::new(InitiatorContext {
                 context,
                 has_chosen: false,
             }),
@@ -213,7 +213,7 @@ impl Authenticator for Initiator {
         Mechanism::Gssapi.name()
     }
 
-    fn begin<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>> {
+    fn begin<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<StartedExchange, LoginError>> {
         let initiator = self.clone();
         let host = host.to_owned();
         Box::pin(async {
@@ -223,12 +223,12 @@ impl Authenticator for Initiator {
     }
 }
 
-struct Initiating {
+struct InitiatorContext {
     context: ClientCtx,
     has_chosen: bool,
 }
 
-impl Exchange for Initiating {
+impl Exchange for InitiatorContext {
     fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         let refused = |error| {
             LoginError::Refused(format!(

@@ -11,7 +11,7 @@ use super::Checkpoints;
 use crate::Flow;
 use crate::limits::LOOKUPS_MAX;
 
-pub(crate) type Committed = BTreeMap<TopicPartition, GroupOffset>;
+pub(crate) type CommittedOffsets = BTreeMap<TopicPartition, GroupOffset>;
 
 /// The outcome of [`sync_group`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub fn sync_group<'a>(
     // The boxed future and `#[inline(never)]` keep the callers' machine code small.
     Box::pin(async move {
         let current = committed(target, group).await?;
-        let mut ahead = Committed::new();
+        let mut ahead = CommittedOffsets::new();
         for checkpoint in checkpoints.of_group(group) {
             let offset = checkpoint.offsets.downstream;
             let metadata = checkpoint.metadata.clone();
@@ -105,7 +105,7 @@ pub(crate) fn group_refusal(flow: &Flow, group: &str) -> Option<String> {
 pub(crate) async fn committed_offsets(
     admin: &Admin,
     groups: &[String],
-) -> BTreeMap<String, Result<Committed, Error>> {
+) -> BTreeMap<String, Result<CommittedOffsets, Error>> {
     let mut all = BTreeMap::new();
     for chunk in groups.chunks(LOOKUPS_MAX) {
         let lookups: Vec<_> = chunk.iter().map(|group| committed(admin, group)).collect();
@@ -115,7 +115,7 @@ pub(crate) async fn committed_offsets(
     all
 }
 
-async fn committed(admin: &Admin, group: &str) -> Result<Committed, Error> {
+async fn committed(admin: &Admin, group: &str) -> Result<CommittedOffsets, Error> {
     admin
         .list_group_offsets(group, None)
         .await

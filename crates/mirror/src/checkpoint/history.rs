@@ -10,10 +10,10 @@ const SLOTS: usize = 64;
 
 /// The kept offset syncs of one partition.
 #[derive(Debug, Clone)]
-pub struct SyncHistory(Box<[Kept; SLOTS]>);
+pub struct SyncHistory(Box<[HistoryEntry; SLOTS]>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Kept {
+struct HistoryEntry {
     offsets: OffsetPair,
     /// Tells apart two syncs with equal offsets.
     serial: u64,
@@ -22,14 +22,14 @@ struct Kept {
 impl SyncHistory {
     /// Returns a history of one sync.
     pub fn new(offsets: OffsetPair) -> Self {
-        Self(Box::new([Kept { offsets, serial: 0 }; SLOTS]))
+        Self(Box::new([HistoryEntry { offsets, serial: 0 }; SLOTS]))
     }
 
     /// Adds the next sync. If the mirror went back on the source, all earlier syncs are dropped.
     pub fn add(&mut self, offsets: OffsetPair) {
         let before = *self.0;
         let slots = &mut *self.0;
-        let mut filler = Kept {
+        let mut filler = HistoryEntry {
             offsets,
             serial: before[0].serial + 1,
         };
@@ -85,21 +85,23 @@ impl SyncHistory {
 
     /// Returns the kept syncs, the newest first.
     pub fn syncs(&self) -> impl Iterator<Item = OffsetPair> {
-        self.0.chunk_by(Kept::eq).map(|same| same[0].offsets)
+        self.0
+            .chunk_by(HistoryEntry::eq)
+            .map(|same| same[0].offsets)
     }
 }
 
 /// Whether the syncs of `slot` and the next slot are close enough to be neighbours.
-fn is_near(newer: Kept, older: Kept, slot: usize) -> bool {
+fn is_near(newer: HistoryEntry, older: HistoryEntry, slot: usize) -> bool {
     distance(newer, older) <= 1 << slot
 }
 
 /// Whether the syncs of `slot` and the next slot are the same, or far enough apart to be worth two slots.
-fn is_apart(newer: Kept, older: Kept, slot: usize) -> bool {
+fn is_apart(newer: HistoryEntry, older: HistoryEntry, slot: usize) -> bool {
     newer == older || distance(newer, older) >= 1 << slot.saturating_sub(2)
 }
 
-fn distance(newer: Kept, older: Kept) -> i64 {
+fn distance(newer: HistoryEntry, older: HistoryEntry) -> i64 {
     newer
         .offsets
         .upstream

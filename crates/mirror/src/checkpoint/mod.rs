@@ -11,7 +11,9 @@ use klamm_connect::data::Map;
 use klamm_connect::{Background, Error, SourceConnector, SourceConnectorContext};
 use tokio::sync::watch;
 
-pub(crate) use self::groups::{Committed, committed_offsets, consumer_groups, group_refusal};
+pub(crate) use self::groups::{
+    CommittedOffsets, committed_offsets, consumer_groups, group_refusal,
+};
 pub use self::groups::{GroupSync, sync_group};
 pub use self::history::SyncHistory;
 pub use self::store::Checkpoints;

@@ -16,16 +16,16 @@ use crate::limits::GAP_INTERVAL;
 use crate::tail::list_offsets;
 
 /// The widest unchecked gap of each partition.
-type Unchecked = Arc<Mutex<BTreeMap<TopicPartition, Range<i64>>>>;
+type UncheckedGaps = Arc<Mutex<BTreeMap<TopicPartition, Range<i64>>>>;
 
 pub(super) struct Gaps {
-    unchecked: Unchecked,
+    unchecked: UncheckedGaps,
     _checking: Background,
 }
 
 impl Gaps {
     pub(super) fn start(flow: String, source: Admin) -> Self {
-        let unchecked = Unchecked::default();
+        let unchecked = UncheckedGaps::default();
         let checking = Background::spawn(Box::pin(keep_checking(
             flow,
             source,
@@ -47,7 +47,7 @@ impl Gaps {
     }
 }
 
-async fn keep_checking(flow: String, source: Admin, unchecked: Unchecked) {
+async fn keep_checking(flow: String, source: Admin, unchecked: UncheckedGaps) {
     loop {
         sleep(GAP_INTERVAL).await;
         let names: Vec<_> = unchecked.lock().keys().cloned().collect();

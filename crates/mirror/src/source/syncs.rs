@@ -58,10 +58,10 @@ impl SyncSchedule {
     }
 }
 
-type Pending = BTreeMap<TopicPartition, Vec<OffsetPair>>;
+type PendingSyncs = BTreeMap<TopicPartition, Vec<OffsetPair>>;
 
 pub(super) struct SyncWriter {
-    pending: Arc<Mutex<Pending>>,
+    pending: Arc<Mutex<PendingSyncs>>,
     news: watch::Sender<()>,
     writing: Background,
 }
@@ -106,7 +106,7 @@ impl SyncWriter {
 async fn keep_writing(
     producer: Producer,
     topic: String,
-    pending: Arc<Mutex<Pending>>,
+    pending: Arc<Mutex<PendingSyncs>>,
     mut news: watch::Receiver<()>,
 ) {
     while news.changed().await.is_ok() {
@@ -124,7 +124,7 @@ async fn keep_writing(
     }
 }
 
-async fn write(producer: &Producer, topic: &str, syncs: &Pending) -> Result<(), Error> {
+async fn write(producer: &Producer, topic: &str, syncs: &PendingSyncs) -> Result<(), Error> {
     const FAILED: &str = "cannot write offset syncs";
     let mut deliveries = Vec::new();
     for (partition, queue) in syncs {

@@ -11,9 +11,9 @@ use klamm_client::{
 use klamm_connect::{Context, Error};
 
 use super::lag::{self, Progress};
-use super::stored::Stored;
+use super::stored::StoredState;
 use super::{FlowStatus, GroupStatus, Skipped, TopicStatus};
-use crate::checkpoint::{Committed, committed_offsets, consumer_groups, group_refusal};
+use crate::checkpoint::{CommittedOffsets, committed_offsets, consumer_groups, group_refusal};
 use crate::limits::STATUS_TIMEOUT;
 use crate::source::{PartitionCounts, Topics};
 use crate::tail::{list_offsets, partitions};
@@ -30,7 +30,7 @@ type Partitions = BTreeMap<TopicPartition, Progress>;
 pub struct Observer {
     topics: Topics,
     /// The content of the flow's internal topics: the last copied offsets, offset syncs, checkpoints and failures.
-    stored: Stored,
+    stored: StoredState,
     consumer: Consumer,
     isolation: IsolationLevel,
 }
@@ -57,7 +57,7 @@ impl Observer {
 
         Ok(Self {
             topics: Topics::new(&flow)?,
-            stored: Stored::new(&flow)?,
+            stored: StoredState::new(&flow)?,
             isolation: config.isolation_level,
             consumer: Consumer::new(config).context("the consumer of the source")?,
         })
@@ -310,8 +310,8 @@ impl Observer {
     fn group_status(
         &self,
         group: &str,
-        committed: &Committed,
-        synced: &Committed,
+        committed: &CommittedOffsets,
+        synced: &CommittedOffsets,
         all: &Partitions,
     ) -> Option<GroupStatus> {
         let mut repeated = None;

@@ -10,7 +10,7 @@ use crate::limits::STATUS_SYNCS_MAX;
 use crate::tail::{Offsets, Tail};
 use crate::{Checkpoints, Flow, OffsetPair, OffsetSync, Side};
 
-pub(super) struct Stored {
+pub(super) struct StoredState {
     /// The last copied offset of each source partition, as of the last offset flush.
     pub(super) offsets: Offsets,
     /// The newest offset sync of each source partition.
@@ -25,7 +25,7 @@ pub(super) struct Stored {
     status_topic: Tail,
 }
 
-impl Stored {
+impl StoredState {
     pub(super) fn new(flow: &Flow) -> Result<Self, Error> {
         let of_worker =
             |setting| Tail::new(flow, Side::Target, flow.worker_setting(setting).to_owned());

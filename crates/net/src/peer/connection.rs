@@ -23,7 +23,7 @@ pub struct PeerConnection {
 
 /// A request in flight.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked {
+pub struct InFlightRequest {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
@@ -119,12 +119,12 @@ impl PeerConnection {
     ///
     /// # Errors
     /// `Unsupported` and `Encode`.
-    pub fn send<R: Request>(&mut self, request: &R) -> Result<Asked, PeerError> {
+    pub fn send<R: Request>(&mut self, request: &R) -> Result<InFlightRequest, PeerError> {
         let version = self.link.version_of(R::KEY)?;
         let (writer, correlation_id) = self.link.encode(request, version)?;
         self.outbound.push_bytes(writer.as_bytes());
         self.sent_bytes += writer.as_bytes().len();
-        Ok(Asked {
+        Ok(InFlightRequest {
             api: R::KEY,
             version,
             correlation_id,
@@ -138,7 +138,7 @@ impl PeerConnection {
     /// The connection is unusable after any error.
     pub async fn receive(
         &mut self,
-        oldest: Asked,
+        oldest: InFlightRequest,
         since: Instant,
         timeout: Duration,
     ) -> Result<Answer<'_>, PeerError> {
@@ -148,13 +148,13 @@ impl PeerConnection {
         let answered = tokio::time::timeout(time_left, poll_fn(|cx| self.poll_answer(cx))).await;
         let range = match answered {
             Ok(Ok(range)) => range,
-            Ok(Err(Broken::Io(source))) => {
+            Ok(Err(ReadFailure::Io(source))) => {
                 return Err(PeerError::Disconnected {
                     peer: self.link.peer.clone(),
                     source,
                 });
             }
-            Ok(Err(Broken::Frame(error))) => {
+            Ok(Err(ReadFailure::Frame(error))) => {
                 return Err(self.link.unreadable(oldest.api, error.into()));
             }
             Err(_) => return Err(PeerError::timed_out(&self.link.peer, timeout)),
@@ -171,12 +171,12 @@ impl PeerConnection {
     }
 
     /// Reads also while a request cannot be sent, since the node may wait for its answers to be taken.
-    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<Range<usize>, Broken>> {
+    fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<Range<usize>, ReadFailure>> {
         let stream = &mut self.link.stream;
         if (!self.outbound.is_empty() || stream.has_unsent())
             && let Poll::Ready(Err(error)) = self.outbound.poll_send(stream, cx)
         {
-            return Poll::Ready(Err(Broken::Io(error)));
+            return Poll::Ready(Err(ReadFailure::Io(error)));
         }
         poll_frame(&mut self.inbound, stream, cx)
     }
@@ -197,12 +197,12 @@ impl<'c> Answer<'c> {
 }
 
 /// Why no frame came.
-enum Broken {
+enum ReadFailure {
     Io(io::Error),
     Frame(crate::FrameError),
 }
 
-impl From<io::Error> for Broken {
+impl From<io::Error> for ReadFailure {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
@@ -212,13 +212,13 @@ fn poll_frame(
     inbound: &mut Inbound,
     stream: &mut Stream,
     cx: &mut Context<'_>,
-) -> Poll<Result<Range<usize>, Broken>> {
+) -> Poll<Result<Range<usize>, ReadFailure>> {
     loop {
-        if let Some(range) = inbound.next_frame().map_err(Broken::Frame)? {
+        if let Some(range) = inbound.next_frame().map_err(ReadFailure::Frame)? {
             return Poll::Ready(Ok(range));
         }
-        match ready!(stream.poll_read(cx, inbound.spare().map_err(Broken::Frame)?))? {
-            0 => return Poll::Ready(Err(Broken::Io(io::ErrorKind::UnexpectedEof.into()))),
+        match ready!(stream.poll_read(cx, inbound.spare().map_err(ReadFailure::Frame)?))? {
+            0 => return Poll::Ready(Err(ReadFailure::Io(io::ErrorKind::UnexpectedEof.into()))),
             count => inbound.filled(count),
         }
     }

@@ -35,11 +35,11 @@ pub trait Authenticator: Send + Sync {
     fn mechanism(&self) -> &'static str;
 
     /// Begins a login at `host`, after fetching a token or a ticket if one is needed.
-    fn begin<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>>;
+    fn begin<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<StartedExchange, LoginError>>;
 }
 
 /// An exchange and its first message.
-pub type Begun = (Box<dyn Exchange>, Vec<u8>);
+pub type StartedExchange = (Box<dyn Exchange>, Vec<u8>);
 
 /// The client's side of one login.
 pub trait Exchange: Send {

@@ -16,8 +16,8 @@ mod login;
 mod tests;
 mod versions;
 
-pub use connection::{Answer, Asked, PeerConnection};
+pub use connection::{Answer, InFlightRequest, PeerConnection};
 pub use error::{PeerAddress, PeerError, Unreadable};
 pub use link::{Link, decode};
-pub use login::{Authenticator, Begun, Exchange, LinkSecurity, LoginError};
+pub use login::{Authenticator, Exchange, LinkSecurity, LoginError, StartedExchange};
 pub use versions::{Features, Versions, api_versions_request};

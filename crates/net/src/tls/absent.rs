@@ -5,12 +5,12 @@ use std::sync::Arc;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::SigningKey;
 
-use super::store::{Opening, Store, StoreError};
+use super::store::{Store, StoreError, StoreOptions};
 use super::x509::signature::{Curve, Hash};
 
 const SIGNATURE: &str = "its signature algorithm requires the cargo feature `pkcs12`";
 
-pub(super) fn parse(_: &[u8], _: Opening<'_>) -> Result<Store, StoreError> {
+pub(super) fn parse(_: &[u8], _: StoreOptions<'_>) -> Result<Store, StoreError> {
     Err(StoreError::Unusable(
         "PKCS#12 needs the cargo feature `pkcs12`",
     ))

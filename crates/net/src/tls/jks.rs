@@ -10,7 +10,7 @@ use x509_cert::der::Decode;
 use x509_cert::der::asn1::AnyRef;
 
 use super::encryption::decrypt_key;
-use super::store::{Opening, Store, StoreError};
+use super::store::{Store, StoreError, StoreOptions};
 
 const MALFORMED: StoreError = StoreError::Malformed("JKS");
 const VERSION: usize = 2;
@@ -23,7 +23,7 @@ const DIGEST_PHRASE: &[u8] = b"Mighty Aphrodite";
 
 /// Returns the first key with its chain if `opening` wants a key, and otherwise the trusted certificates. Without a
 /// password the digest is not checked, as in Java.
-pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
+pub(super) fn parse(bytes: &[u8], opening: StoreOptions<'_>) -> Result<Store, StoreError> {
     let (body, expected) = bytes
         .split_last_chunk::<SHA1_OUTPUT_LEN>()
         .ok_or(MALFORMED)?;

@@ -2,7 +2,7 @@
 
 use rustls::SignatureScheme;
 
-use super::store::{Opening, StoreError};
+use super::store::{StoreError, StoreOptions};
 use super::x509::asn1;
 use super::{pem, provider, rare};
 
@@ -58,7 +58,7 @@ impl Algorithm {
         passphrase: Option<&str>,
         message: &[u8],
     ) -> Result<Vec<u8>, KeyError> {
-        let opening = Opening {
+        let opening = StoreOptions {
             wants_key: true,
             store_password: None,
             key_password: passphrase,

@@ -8,11 +8,11 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::PrivateKeyDer;
 
 use super::encryption::decrypt_key;
-use super::store::{Opening, Store, StoreError};
+use super::store::{Store, StoreError, StoreOptions};
 
 const MALFORMED: StoreError = StoreError::Malformed("PEM");
 
-pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
+pub(super) fn parse(bytes: &[u8], opening: StoreOptions<'_>) -> Result<Store, StoreError> {
     // PEM is printable ASCII. Dropping all else also drops byte order marks and the zero bytes of UTF-16.
     let text: String = bytes
         .iter()

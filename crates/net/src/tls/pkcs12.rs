@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::ber::Element;
 use super::encryption::{self, decrypt_key};
-use super::store::{Opening, Store, StoreError};
+use super::store::{Store, StoreError, StoreOptions};
 use super::x509::asn1::is_id;
 use super::x509::certificate::Certificate;
 
@@ -57,7 +57,7 @@ struct Bag {
 }
 
 /// Returns a key with its chain if `opening` wants a key, and otherwise the trusted certificates.
-pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
+pub(super) fn parse(bytes: &[u8], opening: StoreOptions<'_>) -> Result<Store, StoreError> {
     // The layout is `(version, (content type, [0] safes), optional MAC)`. `item` picks a value by its index, and the
     // tag `[0]` is one more level around its value.
     let store = Element::parse(bytes).ok_or(MALFORMED)?;
@@ -215,7 +215,7 @@ impl Bags {
     }
 
     /// Returns the key whose alias sorts first, with its chain.
-    fn identity(&self, opening: Opening<'_>) -> Result<Store, StoreError> {
+    fn identity(&self, opening: StoreOptions<'_>) -> Result<Store, StoreError> {
         let Some(bag) = self.keys.iter().min_by_key(|key| &key.alias) else {
             return Ok(Store::default());
         };

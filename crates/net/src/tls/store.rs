@@ -41,7 +41,7 @@ pub(super) struct Store {
 
 /// How to open a store.
 #[derive(Clone, Copy)]
-pub(super) struct Opening<'p> {
+pub(super) struct StoreOptions<'p> {
     pub(super) wants_key: bool,
     pub(super) store_password: Option<&'p str>,
     pub(super) key_password: Option<&'p str>,
@@ -92,7 +92,7 @@ impl Identity {
     pub(super) fn load(settings: &SecuritySettings) -> Result<Option<Self>, SettingError> {
         let store_password = settings.get("ssl.keystore.password");
         let key_password = settings.get("ssl.key.password").or(store_password);
-        let opening = Opening {
+        let opening = StoreOptions {
             wants_key: true,
             store_password,
             key_password,
@@ -215,7 +215,7 @@ fn first_to_expire<'c>(own: &'c Certificate, store: &[&'c Certificate]) -> &'c C
 /// Reads the trust store. Without one, the machine's root certificates are trusted.
 pub(super) fn trusted(settings: &SecuritySettings) -> Result<Store, SettingError> {
     let store_password = settings.get("ssl.truststore.password");
-    let opening = Opening {
+    let opening = StoreOptions {
         wants_key: false,
         store_password,
         key_password: None,
@@ -273,7 +273,7 @@ pub(super) fn revocation_lists(
     }
     match pem::parse(
         &bytes,
-        Opening {
+        StoreOptions {
             wants_key: false,
             store_password: None,
             key_password: None,
@@ -290,14 +290,14 @@ pub(super) fn chain(
     password: Option<&str>,
 ) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let bytes = read_file(path)?;
-    let opening = Opening {
+    let opening = StoreOptions {
         wants_key: true,
         store_password: password,
         key_password: password,
     };
     let store = match pem::parse(
         &bytes,
-        Opening {
+        StoreOptions {
             wants_key: false,
             ..opening
         },
@@ -315,11 +315,11 @@ pub(super) fn chain(
     }
 }
 
-fn open(path: &str, opening: Opening<'_>) -> Result<Store, StoreError> {
+fn open(path: &str, opening: StoreOptions<'_>) -> Result<Store, StoreError> {
     parse(&read_file(path)?, opening)
 }
 
-pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
+pub(super) fn parse(bytes: &[u8], opening: StoreOptions<'_>) -> Result<Store, StoreError> {
     match bytes {
         // The magic numbers of JKS and JCEKS.
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::parse(bytes, opening),

@@ -14,7 +14,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 use klamm_broker::InitialController;
-use klamm_config::load::{Loaded, Options};
+use klamm_config::load::{LoadedConfig, Options};
 use klamm_security::InitialUser;
 
 use self::plan::Plan;
@@ -68,7 +68,7 @@ impl ImageStart {
         self,
         users: Vec<InitialUser>,
         controllers: &[InitialController],
-    ) -> Result<Loaded, Error> {
+    ) -> Result<LoadedConfig, Error> {
         let Self { mut plan, mounts } = self;
         plan.users.extend(users);
         if !controllers.is_empty() {
@@ -88,7 +88,7 @@ impl ImageStart {
 }
 
 /// Returns the settings of `klamm start --from-env`, with the data folders formatted.
-pub fn load_from_variables(options: Options) -> Result<Loaded, Error> {
+pub fn load_from_variables(options: Options) -> Result<LoadedConfig, Error> {
     let plan = Plan::new(Variables::of_process()?, options, Path::new("/"))?;
     let loaded = plan.load()?;
     formatting::format_if_new(&plan, &loaded.node)?;

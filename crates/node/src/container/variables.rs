@@ -70,7 +70,7 @@ const OLDER_NAMES: [(&str, &str); 3] = [
 
 /// A setting that a variable makes.
 #[derive(Clone, PartialEq)]
-pub(super) struct Made {
+pub(super) struct DerivedSetting {
     pub(super) value: String,
     /// The variable, or another source as a message names it.
     pub(super) origin: String,
@@ -152,7 +152,7 @@ impl Variables {
     }
 
     /// Returns the settings by name. `KAFKA_X` overrides `KAFKA_CFG_X`, in Bitnami's image too.
-    pub(super) fn settings(&self) -> BTreeMap<String, Made> {
+    pub(super) fn settings(&self) -> BTreeMap<String, DerivedSetting> {
         let given = self
             .given
             .iter()
@@ -170,7 +170,7 @@ impl Variables {
         let made = |(name, value): (&String, String)| {
             Some((
                 setting(name)?,
-                Made {
+                DerivedSetting {
                     value,
                     origin: name.clone(),
                 },

@@ -16,7 +16,7 @@ const FOLDERS: [&str; 4] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Backing {
+enum StorageKind {
     /// The container's own layer.
     Container,
     Memory,
@@ -26,7 +26,7 @@ enum Backing {
 }
 
 /// The mount points of this process, in the order in which they were mounted.
-pub(super) struct Mounts(Vec<(PathBuf, Backing)>);
+pub(super) struct Mounts(Vec<(PathBuf, StorageKind)>);
 
 impl Mounts {
     pub(super) fn of_process() -> Self {
@@ -52,25 +52,25 @@ impl Mounts {
                 |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
 
             let backing = if point == "/" {
-                Backing::Container
+                StorageKind::Container
             } else if filesystem.starts_with("tmpfs ") {
-                Backing::Memory
+                StorageKind::Memory
             } else if name.is_some_and(is_random) {
-                Backing::Anonymous
+                StorageKind::Anonymous
             } else {
-                Backing::Volume
+                StorageKind::Volume
             };
             Some((PathBuf::from(point), backing))
         };
         Self(text.lines().filter_map(mount).collect())
     }
 
-    fn backing(&self, path: &Path) -> Backing {
+    fn backing(&self, path: &Path) -> StorageKind {
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let above = self.0.iter().filter(|(point, _)| path.starts_with(point));
         above
             .max_by_key(|(point, _)| point.as_os_str().len())
-            .map_or(Backing::Container, |(_, backing)| *backing)
+            .map_or(StorageKind::Container, |(_, backing)| *backing)
     }
 }
 
@@ -83,7 +83,7 @@ pub(super) fn data_folder(is_bitnami: bool, mounts: &Mounts, root: &Path) -> Pat
     let on_volume = || {
         folders
             .iter()
-            .find(|folder| mounts.backing(folder) == Backing::Volume)
+            .find(|folder| mounts.backing(folder) == StorageKind::Volume)
     };
     folders
         .iter()
@@ -110,7 +110,7 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
     let mut warnings: Vec<_> = with_data.iter().map(unused).collect();
     let remedy = match empty
         .iter()
-        .find(|other| mounts.backing(other) == Backing::Volume)
+        .find(|other| mounts.backing(other) == StorageKind::Volume)
     {
         Some(volume) => format!(
             "set KAFKA_LOG_DIRS={} to use the mounted volume",
@@ -121,10 +121,10 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
 
     for folder in used {
         let place = match mounts.backing(folder) {
-            Backing::Volume => continue,
-            Backing::Container => "not on a volume",
-            Backing::Memory => "in memory",
-            Backing::Anonymous => "on an anonymous volume",
+            StorageKind::Volume => continue,
+            StorageKind::Container => "not on a volume",
+            StorageKind::Memory => "in memory",
+            StorageKind::Anonymous => "on an anonymous volume",
         };
         warnings.push(format!(
             "the data in {} is {place} and will be lost with this container; {remedy}",

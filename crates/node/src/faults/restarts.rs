@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_broker::schemas::SchemasSlot;
 use klamm_broker::{LogLevel, Server};
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_faults::{Faults, Nodes};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -31,21 +31,21 @@ struct OnlyNode {
     orders: mpsc::UnboundedSender<Order>,
 }
 
-type Ready = Box<dyn FnOnce(&Server) + Send>;
+type ReadyCallback = Box<dyn FnOnce(&Server) + Send>;
 
 /// What a run of the node leaves to the next one.
 struct Heritage {
-    loaded: Loaded,
+    loaded: LoadedConfig,
     /// The broker's link to the schema registry that validates its records. `None` before the first run.
     schemas: Option<SchemasSlot>,
 }
 
 /// Runs a node as [`process::run`] does, with faults turned on and their API on `port`.
 pub fn run_with_faults(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     log_level: Arc<LogLevel>,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
-    ready: Ready,
+    ready: ReadyCallback,
     port: Port,
 ) -> Result<(), Error> {
     let (sender, orders) = mpsc::unbounded_channel();
@@ -92,7 +92,7 @@ struct Runs {
 
 impl Runs {
     /// Starts the node again after each stop that a test has ordered.
-    async fn go_on(mut self, loaded: Loaded, mut ready: Ready) -> Result<(), Error> {
+    async fn go_on(mut self, loaded: LoadedConfig, mut ready: ReadyCallback) -> Result<(), Error> {
         let mut heritage = Heritage {
             loaded,
             schemas: None,
@@ -114,7 +114,7 @@ impl Runs {
     async fn run(
         &mut self,
         heritage: &mut Heritage,
-        ready: Ready,
+        ready: ReadyCallback,
     ) -> Result<Option<oneshot::Sender<()>>, Error> {
         // Dropping `stop` stops the node.
         let (stop, stopped) = oneshot::channel::<()>();
@@ -173,7 +173,7 @@ impl Runs {
 }
 
 /// Makes the listeners that took a free port take the same one at the next start.
-fn pin_ports(loaded: &mut Loaded, server: &Server) {
+fn pin_ports(loaded: &mut LoadedConfig, server: &Server) {
     for listener in &mut loaded.node.broker_listeners {
         let mut bound = server.addresses().iter();
         if let Some((_, address)) = bound.find(|(name, _)| *name == listener.name) {

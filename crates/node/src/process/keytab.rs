@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 use klamm_config::SecurityConfig;
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_login::{JAAS, JavaOptions, login_module};
 use klamm_net::SecuritySettings;
 use klamm_security::sasl::Mechanism;
@@ -21,7 +21,7 @@ const OF_SERVER: &str = "KRB5_KTNAME";
 
 /// Starts the process again with the keytab of the settings. Returns if there is none, or if the environment
 /// names one.
-pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(), Error> {
+pub(crate) fn adopt(loaded: &LoadedConfig, settings_file: Option<&Path>) -> Result<(), Error> {
     // Settings that came through a pipe cannot be read a second time.
     if env::var_os(OF_SERVER).is_some() || settings_file.is_some_and(|file| !file.is_file()) {
         return Ok(());
@@ -70,8 +70,8 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
 
 /// Returns the keytabs that the node's login modules name. A module that cannot be read is left to
 /// the start, which reports it.
-fn named(loaded: &Loaded) -> BTreeSet<String> {
-    let Loaded { layers, node, .. } = loaded;
+fn named(loaded: &LoadedConfig) -> BTreeSet<String> {
+    let LoadedConfig { layers, node, .. } = loaded;
     let listening = node
         .broker_listeners
         .iter()

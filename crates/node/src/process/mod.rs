@@ -15,7 +15,7 @@ use klamm_broker::{
     FormatOptions, FormattedDirectory, LogLevel, Recovery, Server, StartProgress, format_with_users,
 };
 use klamm_config::NodeConfig;
-use klamm_config::load::{Loaded, Options, load};
+use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_security::InitialUser;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -28,12 +28,15 @@ use crate::node::Launch;
 /// Returns the checked settings of a file and flags, and logs those that have no effect.
 ///
 /// If the settings name a Kerberos keytab, the process first starts again with it.
-pub fn load_settings(options: &Options) -> Result<Loaded, Error> {
+pub fn load_settings(options: &Options) -> Result<LoadedConfig, Error> {
     adopt_settings(load(options)?, options)
 }
 
 /// Does what [`load_settings`] does after the loading.
-pub(crate) fn adopt_settings(loaded: Loaded, options: &Options) -> Result<Loaded, Error> {
+pub(crate) fn adopt_settings(
+    loaded: LoadedConfig,
+    options: &Options,
+) -> Result<LoadedConfig, Error> {
     keytab::adopt(&loaded, options.file.as_deref())?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
@@ -67,7 +70,7 @@ pub fn recover_quorum(
 
 /// Runs a node on threads of its own until `stop`, or until it cannot go on. Calls `ready` once it serves.
 pub fn run(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     log_level: Arc<LogLevel>,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
     ready: Box<dyn FnOnce(&Server) + Send>,
@@ -77,7 +80,7 @@ pub fn run(
 
 /// Runs a node as [`run`] does, and keeps `progress` current during its start.
 pub(crate) fn run_with_progress(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     log_level: Arc<LogLevel>,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
     ready: Box<dyn FnOnce(&Server) + Send>,

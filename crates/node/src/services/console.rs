@@ -8,13 +8,13 @@ use std::path::Path;
 
 use klamm_broker::Observer;
 use klamm_client::{ClientConfig, SecuritySettings};
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol};
 use klamm_console::{Access, Config, Masks, OpenId, PASSWORD_MECHANISMS, Server, ServerError};
 
 use super::listeners::is_second_choice;
 use super::settings::text;
-use super::thread::{Reporter, Running};
+use super::thread::{Reporter, ServiceHandle};
 use crate::error::{Context, Error};
 use crate::notices::note;
 
@@ -31,14 +31,14 @@ pub struct OfNode {
 }
 
 impl OfNode {
-    pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
+    pub(super) fn configured(loaded: &LoadedConfig) -> Result<Option<Self>, Error> {
         text(&loaded.layers, LISTENER)
             .map(|address| Self::new(loaded, address))
             .transpose()
     }
 
     /// Returns the console that would serve this node's cluster at `address`.
-    pub fn new(loaded: &Loaded, address: &str) -> Result<Self, Error> {
+    pub fn new(loaded: &LoadedConfig, address: &str) -> Result<Self, Error> {
         let layers = &loaded.layers;
         let (listener, access) = choose_listener(loaded)?;
         let sasl_mechanism = None;
@@ -99,7 +99,7 @@ impl OfNode {
     }
 
     /// Starts inside a broker.
-    pub(super) fn start(mut self, broker: &klamm_broker::Server) -> Option<Running> {
+    pub(super) fn start(mut self, broker: &klamm_broker::Server) -> Option<ServiceHandle> {
         let bound = broker.addresses();
         let (_, own) = bound.iter().find(|(name, _)| *name == self.listener.name)?;
         // The broker's certificate names its advertised host.
@@ -114,7 +114,7 @@ impl OfNode {
     }
 
     /// Starts beside the nodes of a development cluster, on a free port if its own is taken.
-    pub fn start_beside(mut self, nodes: &[Loaded]) -> Option<Running> {
+    pub fn start_beside(mut self, nodes: &[LoadedConfig]) -> Option<ServiceHandle> {
         let listeners = nodes
             .iter()
             .flat_map(|loaded| &loaded.node.advertised_broker_listeners);
@@ -146,13 +146,13 @@ impl OfNode {
 
 /// Gives the console a thread of its own, so that it never delays a broker. Its failure ends
 /// nothing else.
-fn spawn(server: Result<Server, ServerError>, node: Option<Observer>) -> Option<Running> {
+fn spawn(server: Result<Server, ServerError>, node: Option<Observer>) -> Option<ServiceHandle> {
     let reporter = Reporter::new("console", node);
     let server = server
         .inspect_err(|error| reporter.fails(error))
         .inspect_err(|error| tracing::error!("{error}; continuing without the console"))
         .ok()?;
-    Some(Running::spawn(
+    Some(ServiceHandle::spawn(
         "the console",
         reporter,
         move |mut stopped| async move {
@@ -192,8 +192,8 @@ pub fn read_masks(path: &Path) -> Result<Masks, Error> {
 /// Returns the listener that the console dials, and how visitors get access. An open listener
 /// beside a guarded one is usually meant for brokers, with ANONYMOUS as a super user. So it is
 /// taken only by name.
-fn choose_listener(loaded: &Loaded) -> Result<(&Listener, Access), Error> {
-    let Loaded { layers, node, .. } = loaded;
+fn choose_listener(loaded: &LoadedConfig) -> Result<(&Listener, Access), Error> {
+    let LoadedConfig { layers, node, .. } = loaded;
     let named = text(layers, BROKER_LISTENER);
     let openid = OpenId::read(&|name| text(layers, name).map(str::to_owned));
     let openid = openid.map_err(Error::new)?;

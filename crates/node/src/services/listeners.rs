@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use klamm_client::{AdminConfig, SecuritySettings};
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol};
 use klamm_login::JavaOptions;
 use klamm_text::endpoint::HostPort;
@@ -14,7 +14,7 @@ use crate::error::{Context, Error};
 /// Returns the advertised listener at which callers log in: the one that `setting` names, or else a guarded one.
 /// An open listener beside a guarded one is usually meant for brokers, so it is taken only by name.
 pub(super) fn listener_of_callers<'l>(
-    loaded: &'l Loaded,
+    loaded: &'l LoadedConfig,
     setting: &str,
 ) -> Result<&'l Listener, Error> {
     // The listener with the lowest rank is chosen. An unusable one ranks before an open one, so that
@@ -23,7 +23,7 @@ pub(super) fn listener_of_callers<'l>(
     const UNUSABLE: u8 = 1;
     const OPEN: u8 = 2;
 
-    let Loaded { layers, node, .. } = loaded;
+    let LoadedConfig { layers, node, .. } = loaded;
     let rank = |listener: &Listener| {
         let own = |name: &str| {
             text(
@@ -69,7 +69,7 @@ pub(super) fn listener_of_callers<'l>(
 ///
 /// Callers log in at a listener for clients. Among open ones, that of the brokers is taken: every broker is reached
 /// there from this node, while another listener may advertise ports that only a container's host has.
-pub(super) fn is_second_choice(loaded: &Loaded, listener: &Listener, is_open: bool) -> bool {
+pub(super) fn is_second_choice(loaded: &LoadedConfig, listener: &Listener, is_open: bool) -> bool {
     let is_between_brokers = listener.name == loaded.node.inter_broker_listener;
     is_between_brokers != is_open
 }

@@ -14,12 +14,12 @@ pub mod validation;
 use std::sync::Arc;
 
 use klamm_broker::Server;
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_config::{Layers, RemoteConfig};
 use klamm_log::remote::RemoteStore;
 
 use self::thread::Reporter;
-pub use self::thread::Running;
+pub use self::thread::ServiceHandle;
 use crate::balancer::Balancer;
 use crate::error::Error;
 
@@ -35,20 +35,20 @@ pub(crate) struct Services {
 /// The proxy and the console listen, and the services that need the cluster have not started yet.
 pub(crate) struct ListeningServices {
     registry: Option<registry::OfNode>,
-    rest: Option<Running>,
-    console: Option<Running>,
+    rest: Option<ServiceHandle>,
+    console: Option<ServiceHandle>,
     has_balancer: bool,
 }
 
 pub(crate) struct RunningServices {
-    registry: Option<Running>,
-    rest: Option<Running>,
-    console: Option<Running>,
-    balancer: Option<Running>,
+    registry: Option<ServiceHandle>,
+    rest: Option<ServiceHandle>,
+    console: Option<ServiceHandle>,
+    balancer: Option<ServiceHandle>,
 }
 
 impl Services {
-    pub(crate) fn configured(loaded: &Loaded) -> Result<Self, Error> {
+    pub(crate) fn configured(loaded: &LoadedConfig) -> Result<Self, Error> {
         Ok(Self {
             registry: registry::OfNode::configured(loaded)?,
             console: console::OfNode::configured(loaded)?,
@@ -102,7 +102,7 @@ impl RunningServices {
 }
 
 /// Returns the store for tiered storage. `None` unless the node is a broker that has one.
-pub(crate) fn open_store(loaded: &Loaded) -> Result<Option<Arc<dyn RemoteStore>>, Error> {
+pub(crate) fn open_store(loaded: &LoadedConfig) -> Result<Option<Arc<dyn RemoteStore>>, Error> {
     let remote = RemoteConfig::new(&loaded.layers);
     let is_wanted = remote.is_enabled && remote.store.is_some() && loaded.node.roles.broker;
     if !is_wanted {
@@ -111,10 +111,10 @@ pub(crate) fn open_store(loaded: &Loaded) -> Result<Option<Arc<dyn RemoteStore>>
     klamm_remote::open(&remote).map(Some).map_err(Error::new)
 }
 
-fn start_balancer(server: &Server) -> Running {
+fn start_balancer(server: &Server) -> ServiceHandle {
     let balancer = Balancer::beside(server);
     let reporter = Reporter::new("balancer", Some(server.observer()));
-    Running::spawn("the balancer", reporter, move |mut stopped| async move {
+    ServiceHandle::spawn("the balancer", reporter, move |mut stopped| async move {
         tokio::select! {
             () = balancer.run() => {}
             _ = stopped.changed() => {}

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use klamm_broker::Observer;
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_config::{Layers, Listener, SecurityProtocol};
 use klamm_net::Secrets;
 use klamm_registry::{Config, ConfigError, Server, ServerError};
 
 use super::settings::{Configurable, Settings, read_properties, text};
-use super::thread::{Reporter, Running};
+use super::thread::{Reporter, ServiceHandle};
 use super::{listeners, validation};
 use crate::error::{Context, Error};
 use crate::notices::note;
@@ -57,10 +57,10 @@ pub(super) struct OfNode {
 impl OfNode {
     /// Derives the registry's settings from the node's, and lets its own file override them. `None` if the node has no
     /// registry. Callers are the registry's HTTP clients, whose logins and ACLs the broker can check.
-    pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
+    pub(super) fn configured(loaded: &LoadedConfig) -> Result<Option<Self>, Error> {
         const NAME: &str = "klamm.registry.listener";
         const CALLERS: &str = "klamm.registry.broker.listener.name";
-        let Loaded {
+        let LoadedConfig {
             layers,
             node,
             broker,
@@ -154,13 +154,13 @@ impl OfNode {
         }))
     }
 
-    pub(super) fn start(mut self, broker: &klamm_broker::Server) -> Running {
+    pub(super) fn start(mut self, broker: &klamm_broker::Server) -> ServiceHandle {
         self.config
             .follow(node_secrets(&self.node_login, broker.observer()));
         let reporter = Reporter::new("registry", Some(broker.observer()));
         let bound = broker.addresses().to_vec();
         let slot = self.validates.then(|| broker.schemas());
-        Running::spawn(
+        ServiceHandle::spawn(
             "the schema registry",
             reporter.clone(),
             move |mut stopped| async move {

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use klamm_config::Listener;
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_rest::{Config, ConfigError, Server};
 use tokio::sync::oneshot;
 
 use super::listeners;
 use super::settings::{Configurable, read_properties, text};
-use super::thread::{Reporter, Running};
+use super::thread::{Reporter, ServiceHandle};
 use crate::error::{Context, Error};
 use crate::notices::note;
 
@@ -38,7 +38,7 @@ pub(super) struct OfNode {
 impl OfNode {
     /// Derives the proxy's settings from the node's, and lets its own file override them. `None` if the node has no
     /// proxy.
-    pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
+    pub(super) fn configured(loaded: &LoadedConfig) -> Result<Option<Self>, Error> {
         const NAME: &str = "klamm.rest.listener";
         let layers = &loaded.layers;
         let Some(address) = text(layers, NAME) else {
@@ -80,26 +80,27 @@ impl OfNode {
     }
 
     /// Returns once the proxy listens or has failed. Neither depends on the cluster.
-    pub(super) async fn start(mut self, server: &klamm_broker::Server) -> Running {
+    pub(super) async fn start(mut self, server: &klamm_broker::Server) -> ServiceHandle {
         let reporter = Reporter::new("rest", Some(server.observer()));
         let broker = self
             .listener
             .as_ref()
             .map(|listener| listeners::address_of(listener, server.addresses()));
         let (report, listening) = oneshot::channel();
-        let running = Running::spawn("the REST proxy", reporter, move |mut stopped| async move {
-            if let Some(broker) = broker {
-                self.config
-                    .set(BOOTSTRAP_SERVERS, &broker)
-                    .context(|| "the REST proxy".to_owned())?;
-            }
-            // `serve` polls this only once the ports are open. A failure drops it, which ends the wait too.
-            let stop = async {
-                let _ = report.send(());
-                let _ = stopped.changed().await;
-            };
-            serve(self.config, stop).await
-        });
+        let running =
+            ServiceHandle::spawn("the REST proxy", reporter, move |mut stopped| async move {
+                if let Some(broker) = broker {
+                    self.config
+                        .set(BOOTSTRAP_SERVERS, &broker)
+                        .context(|| "the REST proxy".to_owned())?;
+                }
+                // `serve` polls this only once the ports are open. A failure drops it, which ends the wait too.
+                let stop = async {
+                    let _ = report.send(());
+                    let _ = stopped.changed().await;
+                };
+                serve(self.config, stop).await
+            });
 
         let _ = listening.await;
         running

@@ -39,9 +39,9 @@ impl Reporter {
 
 /// A running service. Dropping it asks the service to stop, and does not wait.
 #[derive(Debug)]
-pub struct Running(watch::Sender<()>);
+pub struct ServiceHandle(watch::Sender<()>);
 
-impl Running {
+impl ServiceHandle {
     /// `serve` has to return once its receiver changes. Its failure ends nothing else.
     pub(super) fn spawn<F: Future<Output = Result<(), Error>>>(
         name: &'static str,

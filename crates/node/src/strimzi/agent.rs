@@ -18,7 +18,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use klamm_broker::StartProgress;
 use klamm_config::SecurityConfig;
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_http::server::{Handler, serve};
 use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsAcceptor;
@@ -59,7 +59,7 @@ impl Agent {
     }
 
     /// Opens the port of the operator, with the certificates of the controller listener. Every node has those.
-    pub(super) fn answer_operator(self: &Arc<Self>, loaded: &Loaded) -> Result<(), Error> {
+    pub(super) fn answer_operator(self: &Arc<Self>, loaded: &LoadedConfig) -> Result<(), Error> {
         let failed = || format!("cannot open port {OPERATOR_PORT} for Strimzi's operator");
         self.is_only_controller
             .store(!loaded.node.roles.broker, Ordering::SeqCst);

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use klamm_client::{Admin, TopicPartition};
 use klamm_config::BrokerConfig;
-use klamm_metadata::broker_modes::{self, Listed};
+use klamm_metadata::broker_modes::{self, BrokerList};
 use tokio::time::{Instant, sleep};
 
 use super::bounds::{DRAIN_LOOK, LOOK, PLACED_BY_HAND_TIME, TRAFFIC_WATCH_MIN};
@@ -50,7 +50,7 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
         let mut admin = None;
         let mut looked_at = None::<Instant>;
         let mut work = Work::default();
-        let mut known_drains = Listed::new();
+        let mut known_drains = BrokerList::new();
         host.publish(&work);
 
         while let Some(config) = host.config() {
@@ -340,7 +340,7 @@ struct OnHost<'h> {
     host: &'h dyn Host,
     work: &'h mut Work,
     /// The drains that the plan knows of.
-    planned_drains: Listed,
+    planned_drains: BrokerList,
 }
 
 impl Overseer for OnHost<'_> {
@@ -429,7 +429,7 @@ fn excluded_brokers(config: &BrokerConfig) -> impl Iterator<Item = i32> {
         .chain(drains(config).into_keys())
 }
 
-fn drains(config: &BrokerConfig) -> Listed {
+fn drains(config: &BrokerConfig) -> BrokerList {
     broker_modes::parse(
         config
             .klamm_balance_draining_brokers

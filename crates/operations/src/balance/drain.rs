@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_client::{Admin, Quorum};
-use klamm_metadata::broker_modes::{DRAINING, Listed};
+use klamm_metadata::broker_modes::{BrokerList, DRAINING};
 use tokio::time::{Instant, sleep};
 
 use super::bounds::{DISK_PERCENT_LAST, DRAIN_LOOK, DRAIN_OBSTACLE_TIME, DRAIN_THROTTLE, LOOK};
@@ -274,7 +274,10 @@ pub fn end(admin: &Admin, broker: i32) -> Operation<'_, bool> {
 }
 
 /// Returns one of these brokers that still has a replica.
-pub(super) async fn first_holder(admin: &Admin, brokers: &Listed) -> Result<Option<i32>, Error> {
+pub(super) async fn first_holder(
+    admin: &Admin,
+    brokers: &BrokerList,
+) -> Result<Option<i32>, Error> {
     if brokers.is_empty() {
         return Ok(None);
     }

@@ -14,7 +14,7 @@ use klamm_client::Admin;
 use klamm_metadata::broker_modes::DRAINING;
 
 use super::bounds::{DISK_PERCENT_LAST, WAVE_COPIES_MAX, WAVE_SECONDS, WAVE_STEPS_MAX};
-use super::throttles::Marked;
+use super::throttles::ThrottledReplicas;
 use super::wave::Wave;
 use super::{Picture, Plan, Reason, State, Step, drain, modes, settings};
 use crate::{Error, Operation};
@@ -183,7 +183,7 @@ pub(super) async fn finish_leftovers(
 ) -> Result<(), Error> {
     // A balancer marks its entries in the lists of throttled replicas. A reassignment is a balancer's if all its new
     // replicas have such an entry.
-    let marked = Marked::find(admin).await?;
+    let marked = ThrottledReplicas::find(admin).await?;
     let mut steps = Vec::new();
     let all_partitions = None;
     for (partition, reassignment) in admin.list_partition_reassignments(all_partitions).await? {
@@ -222,7 +222,7 @@ pub(super) async fn finish_leftovers(
     let is_adopted = true;
     Wave::new(admin, steps).run(overseer, is_adopted).await?;
     // The wave has cleared only its own topics. Marks may remain for steps that had ended before.
-    Marked::find(admin).await?.remove(admin).await
+    ThrottledReplicas::find(admin).await?.remove(admin).await
 }
 
 /// Runs waves until no step is left that fits. Returns the number of steps that were not completed.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use klamm_backlog::error::all;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource};
-use klamm_metadata::broker_modes::{Listed, parse};
+use klamm_metadata::broker_modes::{BrokerList, parse};
 use tokio::time::{Instant, sleep};
 
 use super::bounds::{LOOK, MODE_SHOWN_WITHIN};
@@ -12,7 +12,7 @@ use super::settings;
 use crate::Error;
 
 /// Returns the brokers of a list among a broker's settings.
-pub(crate) fn among(settings: &BTreeMap<String, String>, list: &str) -> Listed {
+pub(crate) fn among(settings: &BTreeMap<String, String>, list: &str) -> BrokerList {
     parse(
         settings
             .get(list)

@@ -105,16 +105,16 @@ pub(super) async fn clear(admin: &Admin, steps: &[Step]) -> Result<(), Error> {
             .iter()
             .any(|rates| !rates.values.is_empty());
         if (is_shown && has_rates) || Instant::now() >= deadline {
-            return Marked(present).remove(admin).await;
+            return ThrottledReplicas(present).remove(admin).await;
         }
         sleep(Duration::from_millis(50)).await;
     }
 }
 
 /// The lists of throttled replicas, as they were found.
-pub(super) struct Marked(Lists);
+pub(super) struct ThrottledReplicas(Lists);
 
-impl Marked {
+impl ThrottledReplicas {
     /// Reads the lists of all topics.
     pub(super) async fn find(admin: &Admin) -> Result<Self, Error> {
         let topics = admin

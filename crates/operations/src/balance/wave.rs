@@ -33,7 +33,7 @@ pub(super) struct Wave<'w> {
 }
 
 /// The replicas of a wave that a broker lists.
-type Listed = BTreeMap<(i32, TopicPartition), Copy>;
+type ListedReplicas = BTreeMap<(i32, TopicPartition), Copy>;
 
 #[derive(Default)]
 struct Copy {
@@ -224,7 +224,7 @@ impl<'w> Wave<'w> {
             let listed = if counts || has_directories {
                 self.list().await
             } else {
-                Listed::new()
+                ListedReplicas::new()
             };
             let astray = self.steer(&listed).await?;
             let open = self
@@ -311,7 +311,7 @@ impl<'w> Wave<'w> {
 
     /// Returns the directories and sizes of the wave's replicas, from the brokers of the steps that copy data. A broker
     /// that does not answer lists nothing.
-    async fn list(&self) -> Listed {
+    async fn list(&self) -> ListedReplicas {
         let steps = self.steps.iter().filter(|step| step.copies() > 0);
         let mut brokers: Vec<i32> = steps
             .flat_map(|step| step.after.iter().chain(&step.before))
@@ -331,7 +331,7 @@ impl<'w> Wave<'w> {
         let own: std::collections::BTreeSet<_> =
             self.steps.iter().map(|step| &step.partition).collect();
 
-        let mut listed = Listed::new();
+        let mut listed = ListedReplicas::new();
         for (&broker, answer) in brokers.iter().zip(join_all(asked).await) {
             for directory in answer.ok().and_then(Result::ok).unwrap_or_default() {
                 for replica in directory
@@ -355,7 +355,7 @@ impl<'w> Wave<'w> {
 
     /// Sends replicas to their log directories, and returns the partitions that are not there yet. A new
     /// replica begins in a directory of its broker's choice.
-    async fn steer(&mut self, listed: &Listed) -> Result<Vec<TopicPartition>, Error> {
+    async fn steer(&mut self, listed: &ListedReplicas) -> Result<Vec<TopicPartition>, Error> {
         let mut astray = Vec::new();
         let mut orders = BTreeMap::<i32, BTreeMap<_, _>>::new();
         for step in self.live() {
@@ -392,7 +392,7 @@ impl<'w> Wave<'w> {
     }
 
     /// Returns each step's present size, and the bytes that are still to copy.
-    fn count(&self, listed: &Listed) -> (Vec<u64>, u64) {
+    fn count(&self, listed: &ListedReplicas) -> (Vec<u64>, u64) {
         let mut sizes = Vec::new();
         let mut left = 0;
         for step in &self.steps {

@@ -10,13 +10,13 @@ pub(crate) struct Codec {
     pub(crate) name: &'static str,
     pub(crate) versions: VersionRange,
     /// Decodes in the first version and encodes in the second.
-    pub(crate) transcode: fn(&[u8], i16, i16) -> Result<Transcoded, DecodeError>,
+    pub(crate) transcode: fn(&[u8], i16, i16) -> Result<TranscodeResult, DecodeError>,
     /// Encodes a fresh message.
     pub(crate) encode_default: fn(i16) -> Result<Vec<u8>, EncodeError>,
 }
 
 /// What became of bytes.
-pub(crate) struct Transcoded {
+pub(crate) struct TranscodeResult {
     /// How many bytes decoding left.
     pub(crate) rest: usize,
     pub(crate) encoded: Result<Vec<u8>, EncodeError>,
@@ -31,7 +31,7 @@ macro_rules! codecs {
                 let mut r = Reader::new(bytes);
                 let message = messages::$name::decode(&mut r, from)?;
                 let rest = r.remaining().len();
-                Ok(Transcoded { rest, encoded: encode(&message.into_static(), to) })
+                Ok(TranscodeResult { rest, encoded: encode(&message.into_static(), to) })
             },
             encode_default: |version| encode(&messages::$name::default(), version),
         }),*];

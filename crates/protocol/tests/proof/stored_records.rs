@@ -14,14 +14,14 @@ use klamm_protocol::{
 };
 
 /// A record of a log.
-struct Stored {
+struct LogRecord {
     is_control: bool,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
 }
 
 /// The records of all segments and snapshots in the folders whose path begins so.
-fn stored(folder: &str) -> Vec<Stored> {
+fn stored(folder: &str) -> Vec<LogRecord> {
     let files = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden/files");
     let mut records = Vec::new();
     let mut folders = vec![files.clone()];
@@ -46,7 +46,7 @@ fn stored(folder: &str) -> Vec<Stored> {
 }
 
 /// Batches without compression, which is how these logs are written.
-fn batches(mut bytes: &[u8], records: &mut Vec<Stored>) {
+fn batches(mut bytes: &[u8], records: &mut Vec<LogRecord>) {
     while let Some((prefix, _)) = bytes.split_at_checked(12) {
         let len = u32::from_be_bytes(prefix[8..].try_into().expect("four bytes")) as usize;
         let (batch, rest) = bytes.split_at(12 + len);
@@ -61,7 +61,7 @@ fn batches(mut bytes: &[u8], records: &mut Vec<Stored>) {
     }
 }
 
-fn record(r: &mut Reader<'_>, is_control: bool) -> Stored {
+fn record(r: &mut Reader<'_>, is_control: bool) -> LogRecord {
     let len = r.varint().expect("a length");
     let end = r.position() + len as usize;
     let _attributes = r.i8().expect("attributes");
@@ -73,7 +73,7 @@ fn record(r: &mut Reader<'_>, is_control: bool) -> Stored {
     };
     let (key, value) = (field(), field());
     r.skip(end - r.position()).expect("headers");
-    Stored {
+    LogRecord {
         is_control,
         key,
         value,
@@ -101,7 +101,7 @@ fn metadata_records_round_trip() {
     );
 }
 
-fn assert_control_record(stored: &Stored) {
+fn assert_control_record(stored: &LogRecord) {
     let (key, value) = (
         stored.key.as_deref().expect("a key"),
         stored.value.as_deref().expect("a value"),

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use crate::api::{Refusal, Rights};
-use klamm_callers::Remembered;
+use klamm_callers::PermissionCache;
 use klamm_callers::{Caller, NoCaller};
 
 pub(super) enum Access {
     Unchecked,
     /// A path without a login in a registry that checks rights.
     Nobody,
-    Of(Arc<Caller<Remembered>>),
+    Of(Arc<Caller<PermissionCache>>),
 }
 
 impl Access {

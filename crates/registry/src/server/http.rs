@@ -20,7 +20,7 @@ use crate::api::Refusal;
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::{Config, Request, Response};
 use klamm_callers::LOGIN_AGE_MAX;
-use klamm_callers::Remembered;
+use klamm_callers::PermissionCache;
 use klamm_callers::{Audit, Deed};
 use klamm_callers::{Callers, NoCaller, challenge, host_of};
 
@@ -29,7 +29,7 @@ use klamm_callers::{Callers, NoCaller, challenge, host_of};
 pub(super) struct Api {
     node: Weak<Node>,
     login: Option<Login>,
-    callers: Option<Callers<Remembered>>,
+    callers: Option<Callers<PermissionCache>>,
     open_paths: Vec<String>,
     audit: Audit,
     guard: Guard,
@@ -41,7 +41,7 @@ impl Api {
         config: &Config,
         node: Weak<Node>,
         login: Option<Login>,
-        callers: Option<Callers<Remembered>>,
+        callers: Option<Callers<PermissionCache>>,
     ) -> Self {
         let mut hosts = config.allowed_hosts.clone();
         hosts.extend(

@@ -33,7 +33,7 @@ use crate::api::{MEDIA_TYPE, Refusal};
 use crate::config::AUTHORIZATION;
 use crate::{Client, Config, Request, Response};
 use klamm_callers::Callers;
-use klamm_callers::Remembered;
+use klamm_callers::PermissionCache;
 
 /// The protocol type of the group in which Confluent's registry elects its leader.
 const PROTOCOL_TYPE: &str = "sr";
@@ -211,7 +211,7 @@ impl Server {
     }
 }
 
-fn callers(config: &Config) -> Result<Callers<Remembered>, ServerError> {
+fn callers(config: &Config) -> Result<Callers<PermissionCache>, ServerError> {
     if config.login.is_required {
         let problem = "callers log in with the cluster's users; remove authentication.method=BASIC";
         return Err(SettingError::new(AUTHORIZATION, problem).into());

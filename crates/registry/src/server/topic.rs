@@ -17,12 +17,12 @@ use crate::{Config, Record, Registry};
 pub(super) struct Topic {
     name: String,
     producer: Producer,
-    replayed: watch::Receiver<Replayed>,
+    replayed: watch::Receiver<ReplayState>,
     progress: LogProgress,
 }
 
 #[derive(Clone)]
-pub(super) struct Replayed {
+pub(super) struct ReplayState {
     pub(super) registry: Registry,
     /// The number of applied records other than NOOP.
     pub(super) changes: usize,
@@ -59,7 +59,7 @@ impl Topic {
         config.add_secrets(&mut reading.client);
         let mut log = CompactedLog::new(reading, &name)?;
         log.limit_decompressed_bytes(crate::limits::REPLAYED_BATCH_BYTES_MAX);
-        let mut state = Replayed {
+        let mut state = ReplayState {
             registry: Registry::new(config.clone(), cluster.cluster_id),
             changes: 0,
         };
@@ -90,7 +90,7 @@ impl Topic {
         })
     }
 
-    pub(super) fn snapshot(&self) -> Replayed {
+    pub(super) fn snapshot(&self) -> ReplayState {
         self.replayed.borrow().clone()
     }
 
@@ -213,7 +213,7 @@ async fn prepare(admin: &Admin, topic: &NewTopic) -> Result<(), ServerError> {
     })
 }
 
-impl Replayed {
+impl ReplayState {
     fn apply(&mut self, records: &[klamm_client::Record<'_>]) -> Result<(), String> {
         for record in records {
             let key = record.key.unwrap_or_default();

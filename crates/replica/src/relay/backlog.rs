@@ -22,7 +22,7 @@ const HOLD_MS_MAX: i64 = 600_000;
 
 /// The bytes that producers have written to one partition in some time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Produced {
+pub struct ProducedBytes {
     /// All of them.
     pub bytes: u64,
     /// The part that came in batches whose newest record was old already.
@@ -51,7 +51,7 @@ pub struct Backlog {
     state: ProbePhase,
     /// The beginning of the present window, and the bytes since then.
     since_ms: i64,
-    window: BTreeMap<FetchKey, Produced>,
+    window: BTreeMap<FetchKey, ProducedBytes>,
     /// The hold after the last probe, if that has found a throttled producer, and otherwise 0.
     direct_ms: i64,
     /// The hold after the last probe, if that has found none, and otherwise 0.
@@ -88,7 +88,7 @@ impl Backlog {
     /// Takes the bytes since the last beat. `was_withheld` is false if they went directly for another reason.
     pub fn beat(
         &mut self,
-        produced: &BTreeMap<FetchKey, Produced>,
+        produced: &BTreeMap<FetchKey, ProducedBytes>,
         was_withheld: bool,
         now_ms: i64,
     ) -> Way {
@@ -211,7 +211,7 @@ mod tests {
             }
         }
 
-        fn send(&mut self, way: Way) -> Produced {
+        fn send(&mut self, way: Way) -> ProducedBytes {
             self.queued += self.offered;
             let is_late = self.has_old_timestamps || self.queued > LATE_BEATS * self.offered;
             let bytes = match way {
@@ -219,7 +219,7 @@ mod tests {
                 Way::Direct | Way::Throttled { .. } => self.queued,
             };
             self.queued -= bytes;
-            Produced {
+            ProducedBytes {
                 bytes,
                 late_bytes: if is_late { bytes } else { 0 },
             }

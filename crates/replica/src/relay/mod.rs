@@ -12,7 +12,7 @@ mod breaker;
 mod gate;
 pub mod section;
 
-pub use backlog::{Backlog, Produced, Way};
+pub use backlog::{Backlog, ProducedBytes, Way};
 pub use beats::{Beats, NO_BEAT, News, Pointer, Span};
 pub use breaker::{Breaker, Permit};
 pub use gate::Gate;

@@ -4,7 +4,7 @@ use klamm_replica::share::{
     Backoff, FetchedBatches, RecordState, SharePartition, ShareRecordSettings, StateBatch, Wait,
 };
 
-use crate::share::random::Stored;
+use crate::share::random::StoredShareState;
 use crate::share::steps::{SETTINGS, acknowledge, acknowledgement, acquire, log, partition, wish};
 
 const BACKING_OFF: ShareRecordSettings = ShareRecordSettings {
@@ -95,7 +95,7 @@ fn a_waiting_record_holds_no_other_back_and_the_stored_state_stays_small() {
     log.iter_mut()
         .filter(|batch| batch.base_offset % 30 == 15)
         .for_each(|batch| batch.is_aborted = true);
-    let mut stored = Stored::default();
+    let mut stored = StoredShareState::default();
     assert_eq!(acquire(&mut partition, &wish("a", 1), &log, 0), ["0-0*1"]);
     acknowledge(&mut partition, "a", &[acknowledgement(0, 0, &[RELEASE])]);
     for offset in (1..=3000).filter(|offset| offset % 30 != 15) {

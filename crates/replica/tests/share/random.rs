@@ -17,12 +17,12 @@ const MEMBERS: [&str; 3] = ["a", "b", "c"];
 
 /// What a share coordinator does, record by record.
 #[derive(Default)]
-pub(crate) struct Stored {
+pub(crate) struct StoredShareState {
     start_offset: i64,
     records: BTreeMap<i64, (i16, i8)>,
 }
 
-impl Stored {
+impl StoredShareState {
     pub(crate) fn store(&mut self, write: &StateWrite) {
         self.start_offset = self.start_offset.max(write.start_offset);
         for batch in &write.batches {
@@ -50,7 +50,7 @@ struct World {
     chance: Random,
     settings: ShareRecordSettings,
     partition: SharePartition,
-    stored: Stored,
+    stored: StoredShareState,
     now_ms: i64,
     on_their_way: Vec<StateWrite>,
     letters: Vec<DeadLetter>,
@@ -80,7 +80,7 @@ impl World {
             chance,
             settings,
             partition,
-            stored: Stored::default(),
+            stored: StoredShareState::default(),
             now_ms: 0,
             on_their_way: Vec::new(),
             letters: Vec::new(),

@@ -27,7 +27,7 @@ struct Key {
 /// Empty once the consumer is closed. Its requests take turns.
 type Slot = Arc<tokio::sync::Mutex<Option<Instance>>>;
 /// A consumer during the turn of one request.
-pub(crate) type Held = OwnedMappedMutexGuard<Option<Instance>, Instance>;
+pub(crate) type InstanceGuard = OwnedMappedMutexGuard<Option<Instance>, Instance>;
 
 struct KeptInstance {
     slot: Slot,
@@ -75,7 +75,7 @@ impl Instances {
     }
 
     /// Waits for the turn of a request with the consumer that it names.
-    pub(crate) async fn get(&self, user: &User, group: &str, name: &str) -> Result<Held> {
+    pub(crate) async fn get(&self, user: &User, group: &str, name: &str) -> Result<InstanceGuard> {
         let slot = self.all.lock().get_mut(&key(user, group, name)).map(
             |KeptInstance { slot, used, .. }| {
                 *used = Instant::now();

@@ -12,15 +12,15 @@ use crate::call::Call;
 use crate::format::Format;
 use crate::limits::{SERIALIZER_AGE_MAX, SERIALIZERS_MAX};
 use crate::problem::{FORBIDDEN, INVALID_SCHEMA, Problem, Result};
-use crate::serializers::{Found, Named, Wanted};
+use crate::serializers::{ResolvedSchema, SchemaRequest, SchemaSelector};
 
 /// Error codes of the schema registry.
 const SUBJECT_NOT_FOUND: u32 = 40401;
 const SCHEMA_NOT_FOUND: u32 = 40403;
 
-impl Wanted {
+impl SchemaRequest {
     /// Returns the schema with its serializer. Each caller has a small cache of them, which is emptied when it is full.
-    pub(super) async fn find(self, call: &Call) -> Result<Arc<Found>> {
+    pub(super) async fn find(self, call: &Call) -> Result<Arc<ResolvedSchema>> {
         let kept = &call.user.caller.state.serializers.0;
         if let Some((found, _)) = kept
             .lock()
@@ -48,7 +48,7 @@ impl Wanted {
         } = version;
         let format =
             Format::of_schema(&schema.schema_type).ok_or_else(|| invalid("its type is unknown"))?;
-        let found = Arc::new(Found {
+        let found = Arc::new(ResolvedSchema {
             format,
             subject,
             id,
@@ -66,12 +66,12 @@ impl Wanted {
 
     async fn version(&self, call: &Call, registry: &Client) -> Result<Registered> {
         Ok(match &self.schema {
-            Named::Latest => {
+            SchemaSelector::Latest => {
                 registry
                     .latest(&self.subject(registry, None).await?)
                     .await?
             }
-            Named::Version(number) => {
+            SchemaSelector::Version(number) => {
                 let subject = self.subject(registry, None).await?;
                 // `version` alone would also return a soft-deleted version.
                 if registry.versions(&subject).await?.contains(number) {
@@ -83,7 +83,7 @@ impl Wanted {
                     ));
                 }
             }
-            Named::Id(id) => {
+            SchemaSelector::Id(id) => {
                 let schema = registry.schema(SchemaId::Id(*id)).await?;
                 let subject = self.subject(registry, Some(&schema)).await?;
                 // The look-up proves that the subject has the schema. The records still carry the id that was asked
@@ -93,7 +93,7 @@ impl Wanted {
                     ..registry.look_up(&subject, &schema).await?
                 }
             }
-            Named::Text(format, text) => {
+            SchemaSelector::Text(format, text) => {
                 let schema = Schema::new(format.schema_type().unwrap_or_default(), text);
                 let subject = self.subject(registry, Some(&schema)).await?;
                 // A caller that may not register can still use a schema that is there.

@@ -15,14 +15,14 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::schemas::invalid;
-use super::waves::{self, Outgoing};
+use super::waves::{self, OutgoingRecord};
 use super::{reach, respelled};
 use crate::call::{Call, V2, no_partition, reply};
 use crate::format::Format;
 use crate::limits::RECORDS_MAX;
 use crate::numbers;
 use crate::problem::{FORBIDDEN, KAFKA_ERROR, Problem, RETRIABLE, Result, UNAUTHENTICATED};
-use crate::serializers::{Found, Named, Wanted};
+use crate::serializers::{ResolvedSchema, SchemaRequest, SchemaSelector};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -105,11 +105,11 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         )
         .map_err(placed)?;
         let value = encode(format, values.as_deref(), record.value, false).map_err(placed)?;
-        encoded.push(Outgoing {
+        encoded.push(OutgoingRecord {
             partition: record.partition.or(named),
             key,
             value,
-            ..Outgoing::default()
+            ..OutgoingRecord::default()
         });
         // Encoding never waits, so a long list would otherwise keep other tasks from running.
         tokio::task::consume_budget().await;
@@ -153,10 +153,10 @@ async fn schema(
     is_key: bool,
     id: Option<i32>,
     text: Option<String>,
-) -> Result<Option<Arc<Found>>> {
+) -> Result<Option<Arc<ResolvedSchema>>> {
     let Some(schema) = id
-        .map(Named::Id)
-        .or(text.map(|text| Named::Text(format, text)))
+        .map(SchemaSelector::Id)
+        .or(text.map(|text| SchemaSelector::Text(format, text)))
     else {
         return Ok(None);
     };
@@ -172,7 +172,7 @@ async fn schema(
 
     let topic = call.parameters[0].clone();
     let strategy = SubjectStrategy::TopicName;
-    let wanted = Wanted {
+    let wanted = SchemaRequest {
         topic,
         is_key,
         subject: None,
@@ -192,7 +192,7 @@ async fn schema(
 
 fn encode(
     format: Format,
-    schema: Option<&Found>,
+    schema: Option<&ResolvedSchema>,
     data: Option<&RawValue>,
     is_key: bool,
 ) -> Result<Option<Vec<u8>>> {

@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::{sleep, timeout};
 
 use super::objects::Objects;
-use super::waves::{self, Outgoing};
+use super::waves::{self, OutgoingRecord};
 use super::{reach, respelled};
 use crate::call::{Call, V3, reply};
 use crate::config::STREAMS;
@@ -30,7 +30,7 @@ use crate::format::{Format, from_base64};
 use crate::limits::{STREAMED_BYTES_MAX, STREAMED_RECORD_BYTES_MAX, STREAMED_RECORDS_MAX};
 use crate::numbers;
 use crate::problem::{Problem, Result};
-use crate::serializers::{Named, Wanted};
+use crate::serializers::{SchemaRequest, SchemaSelector};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -69,10 +69,10 @@ struct Data<'b> {
 }
 
 /// A record that is ready to be sent, with what its result says of key and value.
-type Encoded = Result<(Outgoing, [Value; 2])>;
+type EncodeResult = Result<(OutgoingRecord, [Value; 2])>;
 
 /// A record between the reader and the writer of a stream, with the room that it takes there.
-type Waiting<'r> = (Encoded, Option<SemaphorePermit<'r>>);
+type QueuedRecord<'r> = (EncodeResult, Option<SemaphorePermit<'r>>);
 
 pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     if call.media_type() != V3 {
@@ -129,7 +129,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
 async fn read_all<'r>(
     call: &Call,
     body: impl Stream<Item = std::result::Result<Bytes, axum::Error>>,
-    queue: &mpsc::Sender<Waiting<'r>>,
+    queue: &mpsc::Sender<QueuedRecord<'r>>,
     room: &'r Semaphore,
 ) -> Result<()> {
     let mut body = pin!(body);
@@ -173,7 +173,7 @@ async fn read_all<'r>(
 /// the client has hung up, until the records that were read are written.
 async fn write_all(
     call: &Call,
-    mut waiting: mpsc::Receiver<Waiting<'_>>,
+    mut waiting: mpsc::Receiver<QueuedRecord<'_>>,
     results: &mpsc::Sender<Value>,
 ) {
     let mut taken = Vec::new();
@@ -218,7 +218,7 @@ fn result_of(call: &Call, delivered: Delivered, parts: [Value; 2]) -> Value {
     result
 }
 
-async fn read(call: &Call, object: &[u8]) -> Encoded {
+async fn read(call: &Call, object: &[u8]) -> EncodeResult {
     let bad = |message: String| Problem::new(400, message);
     let record: Record<'_> = serde_json::from_slice(object)
         .map_err(|error| bad(format!("Error processing JSON: {error}")))?;
@@ -240,7 +240,7 @@ async fn read(call: &Call, object: &[u8]) -> Encoded {
     let (value, of_value) = encode(call, record.value, false).await?;
     let timestamp_ms = record.timestamp.map(jiff::Timestamp::as_millisecond);
     Ok((
-        Outgoing {
+        OutgoingRecord {
             partition: record.partition_id,
             timestamp_ms,
             key,
@@ -283,7 +283,7 @@ async fn encode(
             return Ok((bytes, shown));
         }
         (Some(format), None, None, Some(text)) if format.schema_type().is_some() => {
-            Named::Text(format, text)
+            SchemaSelector::Text(format, text)
         }
         (Some(_), ..) => {
             return Err(bad(
@@ -291,9 +291,9 @@ async fn encode(
                  fields",
             ));
         }
-        (None, Some(id), None, None) => Named::Id(id),
-        (None, None, Some(number), None) => Named::Version(number),
-        (None, None, None, None) => Named::Latest,
+        (None, Some(id), None, None) => SchemaSelector::Id(id),
+        (None, None, Some(number), None) => SchemaSelector::Version(number),
+        (None, None, None, None) => SchemaSelector::Latest,
         (None, None, None, Some(_)) => return Err(bad("'schema' needs 'type'.")),
         _ => {
             return Err(bad(
@@ -318,7 +318,7 @@ async fn encode(
         }
     };
 
-    let wanted = Wanted {
+    let wanted = SchemaRequest {
         topic: call.parameters[1].clone(),
         is_key,
         subject: data.subject,

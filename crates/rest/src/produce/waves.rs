@@ -25,7 +25,7 @@ const PASSED: &str = "The record was not written, because its batch contained an
 
 /// An encoded record.
 #[derive(Default)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingRecord {
     pub(super) partition: Option<i32>,
     pub(super) timestamp_ms: Option<i64>,
     pub(super) key: Option<Vec<u8>>,
@@ -53,7 +53,7 @@ enum Outcome {
 pub(super) async fn write(
     call: &Call,
     topic: &str,
-    mut records: &[Outgoing],
+    mut records: &[OutgoingRecord],
 ) -> Vec<Result<Delivered>> {
     let mut results: Vec<Result<Delivered>> = Vec::with_capacity(records.len());
     while !records.is_empty() {
@@ -91,7 +91,7 @@ fn passed() -> Problem {
 }
 
 /// Records that share no lane cannot pass each other, so any number of them is one wave.
-fn wave_length(records: &[Outgoing]) -> usize {
+fn wave_length(records: &[OutgoingRecord]) -> usize {
     let mut lanes = HashSet::new();
     let mut bytes = 0;
     for (index, record) in records.iter().enumerate() {
@@ -108,7 +108,7 @@ async fn write_wave(
     call: &Call,
     producer: &Producer,
     topic: &str,
-    wave: &[Outgoing],
+    wave: &[OutgoingRecord],
 ) -> Vec<Result<Delivered>> {
     let records: Vec<_> = wave
         .iter()
@@ -170,7 +170,7 @@ async fn write_wave(
 async fn send_again(
     call: &Call,
     topic: &str,
-    records: &[(&Outgoing, Option<i32>)],
+    records: &[(&OutgoingRecord, Option<i32>)],
 ) -> Vec<Result<Delivered>> {
     let mut results = Vec::with_capacity(records.len());
     let mut length_max = records.len();
@@ -218,7 +218,7 @@ async fn send_again(
 async fn attempt_alone(
     call: &Call,
     topic: &str,
-    part: &[(&Outgoing, Option<i32>)],
+    part: &[(&OutgoingRecord, Option<i32>)],
 ) -> Result<Vec<Outcome>> {
     let mut kept = call.user.caller.state.second_producer.lock().await;
     // It is put back only when it is empty, so the records of a request that is given up join no other part.
@@ -245,7 +245,7 @@ async fn attempt_alone(
 }
 
 /// Whether a producer knows the part's partitions. Its metadata may be older than they are.
-async fn knows(producer: &Producer, topic: &str, part: &[(&Outgoing, Option<i32>)]) -> bool {
+async fn knows(producer: &Producer, topic: &str, part: &[(&OutgoingRecord, Option<i32>)]) -> bool {
     let count = producer
         .topic(topic)
         .await
@@ -258,13 +258,13 @@ async fn knows(producer: &Producer, topic: &str, part: &[(&Outgoing, Option<i32>
 async fn attempt(
     producer: &Producer,
     topic: &str,
-    records: &[(&Outgoing, Option<i32>)],
+    records: &[(&OutgoingRecord, Option<i32>)],
     flushes: bool,
 ) -> (Vec<Outcome>, bool) {
     let mut deliveries = Vec::with_capacity(records.len());
     let mut jam = None::<Problem>;
     for &(
-        Outgoing {
+        OutgoingRecord {
             timestamp_ms,
             key,
             value,
@@ -342,7 +342,7 @@ fn is_of_one_record(code: ErrorCode) -> bool {
     )
 }
 
-impl Outgoing {
+impl OutgoingRecord {
     pub(super) fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers = self

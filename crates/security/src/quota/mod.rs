@@ -12,7 +12,7 @@ mod token_bucket;
 
 pub use ledger::Ledger;
 pub use rate::Rate;
-pub use table::{Applied, Level, QuotaTable};
+pub use table::{AppliedQuota, Level, QuotaTable};
 pub use token_bucket::TokenBucket;
 
 /// Over how many windows of which length a quota is measured: `quota.window.num` and

@@ -37,7 +37,7 @@ struct ByLevel<V> {
 
 /// The quota of one client.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Applied {
+pub struct AppliedQuota {
     /// The bound, if there is one.
     pub limit: Option<f64>,
     /// The user and the client id whose use is added up. A part is empty if all its values share
@@ -82,7 +82,7 @@ impl QuotaTable {
     }
 
     /// Returns the quota of a client.
-    pub fn find(&self, user: &str, client_id: &str) -> Applied {
+    pub fn find(&self, user: &str, client_id: &str) -> AppliedQuota {
         let (shares_user, shares_client) = self.sharing(user, client_id);
         let user = if shares_user { user } else { "" };
         let client_id = if shares_client { client_id } else { "" };
@@ -91,7 +91,7 @@ impl QuotaTable {
             .quotas
             .applying_to(user)
             .find_map(|clients| clients.applying_to(client_id).next());
-        Applied {
+        AppliedQuota {
             limit: limit.copied(),
             shared_by: (user.into(), client_id.into()),
         }

@@ -46,9 +46,9 @@ const LOOK_AROUND_TEXT_BYTES_MAX: usize = 16 << 10;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
-pub struct Pattern(Arc<Compiled>);
+pub struct Pattern(Arc<CompiledPattern>);
 
-struct Compiled {
+struct CompiledPattern {
     source: String,
     linear: Translation,
     /// By extent and target. Most patterns need one of the four.
@@ -116,7 +116,7 @@ impl Pattern {
             Target::Linear
         };
 
-        let pattern = Self(Arc::new(Compiled {
+        let pattern = Self(Arc::new(CompiledPattern {
             source: source.to_owned(),
             linear,
             engines: <_>::default(),

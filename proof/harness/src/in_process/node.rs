@@ -13,7 +13,7 @@ use klamm_broker::{
     StartError, WorkerThreads,
 };
 use klamm_config::Listener;
-use klamm_config::load::{Loaded, Options, load};
+use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_log::disk::RealDisk;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::remote::RemoteStore;
@@ -271,7 +271,7 @@ impl Node {
         self.run.as_ref().expect("the node runs")
     }
 
-    fn load(&self) -> Loaded {
+    fn load(&self) -> LoadedConfig {
         let options = Options {
             set: self.settings.clone(),
             ..Options::default()

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 
 use klamm_broker::environment::{Environment, Executors, TaskThread};
 use klamm_broker::{StartError, WorkerThreads};
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_log::remote::RemoteStore;
 use tokio::sync::{oneshot, watch};
 
@@ -44,7 +44,7 @@ pub(super) struct Run {
 impl Run {
     /// Begins the start of a server on the threads of `environment`.
     pub(super) fn begin(
-        loaded: Loaded,
+        loaded: LoadedConfig,
         environment: Environment,
         threads: Threads,
         store: Option<Arc<dyn RemoteStore>>,
@@ -108,7 +108,7 @@ impl Run {
 }
 
 async fn serve(
-    loaded: Loaded,
+    loaded: LoadedConfig,
     environment: Environment,
     store: Option<Arc<dyn RemoteStore>>,
     notes: watch::Sender<History>,

@@ -10,7 +10,7 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch,
 };
-use klamm_replica::{FollowerFetch, IsrProposal, Wanted};
+use klamm_replica::{FetchParams, FollowerFetch, IsrProposal};
 use tokio::sync::Notify;
 
 use super::{FetchedPartition, LogFile, Partition, Reader, WaiterGuard};
@@ -27,7 +27,7 @@ impl FetchReader<'_> {
     /// is one. A worker calls it only within [`without_waiting`].
     pub(crate) fn fetch(
         &self,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         bytes_max: usize,
         min_one_batch: bool,
         reader: Reader,
@@ -38,7 +38,7 @@ impl FetchReader<'_> {
     /// Serves a fetch of at least one batch, on a helper thread if it has to wait for the disk.
     pub(crate) async fn fetch_with_help(
         self,
-        wanted: Wanted,
+        wanted: FetchParams,
         reader: Reader,
     ) -> Stopped<FetchedPartition> {
         let bytes_max = wanted.max_bytes.max(0) as usize;
@@ -62,7 +62,7 @@ impl FetchReader<'_> {
     pub(crate) fn fetch_below(
         &self,
         offered_end: Option<i64>,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         bytes_max: usize,
         min_one_batch: bool,
         reader: Reader,
@@ -138,7 +138,7 @@ impl FetchReader<'_> {
         &self,
         replica_id: i32,
         broker_epoch: i64,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         offered_end_offset: Option<i64>,
         fetched: &mut FetchedPartition,
     ) -> Option<IsrProposal> {
@@ -175,7 +175,7 @@ impl FetchReader<'_> {
     pub(crate) fn count_position(
         &self,
         reader: Reader,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         sent_end_offset: Option<i64>,
     ) -> Option<IsrProposal> {
         let Reader::Follower {
@@ -234,7 +234,7 @@ impl FetchReader<'_> {
     pub(crate) fn watch_if_idle(
         &self,
         reader: Reader,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         waker: Waker,
     ) -> Option<WaiterGuard> {
         let partition = self.partition;
@@ -355,7 +355,7 @@ impl FetchReader<'_> {
 ///
 /// # Errors
 /// `OFFSET_OUT_OF_RANGE` if the log knows no such epoch.
-fn diverging_epoch(log: &Log, wanted: &Wanted) -> Result<Option<EpochEndOffset>, ErrorCode> {
+fn diverging_epoch(log: &Log, wanted: &FetchParams) -> Result<Option<EpochEndOffset>, ErrorCode> {
     let epoch = wanted.last_fetched_epoch;
     if epoch < 0 {
         return Ok(None);

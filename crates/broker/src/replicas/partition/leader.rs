@@ -11,7 +11,7 @@ use klamm_metadata::cluster::{BrokerRegistration, ClusterImage};
 use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::ErrorCode;
 use klamm_replica::{
-    FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer, Wanted,
+    FetchParams, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer,
 };
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -175,7 +175,7 @@ impl LeaderDriver<'_> {
     pub(super) fn watch_for_follower(
         &self,
         replica_id: i32,
-        wanted: &Wanted,
+        wanted: &FetchParams,
         waker: Waker,
     ) -> Option<WaiterGuard> {
         let partition = self.partition;

@@ -15,7 +15,7 @@ use klamm_net::{BoxFuture, Listener, Network, Stream};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::register_broker_record::RegisterBrokerRecord;
 use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord};
-use klamm_replica::{FollowerFetch, Wanted};
+use klamm_replica::{FetchParams, FollowerFetch};
 use tokio::time::Instant;
 
 use super::mirror::COPY_FLUSH_BYTES;
@@ -643,7 +643,7 @@ fn a_follower_is_told_where_its_log_will_end_before_a_gap() {
         replica_id: 2,
         broker_epoch: 100,
     };
-    let wanted = Wanted {
+    let wanted = FetchParams {
         fetch_offset: 0,
         max_bytes: i32::MAX,
         current_leader_epoch: 6,

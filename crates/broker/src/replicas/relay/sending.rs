@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use klamm_log::remote::{Bytes, RemoteStore};
 use klamm_replica::FetchKey;
-use klamm_replica::relay::{Backlog, Beats, Breaker, Gate, Permit, Pointer, Produced, Span, Way};
+use klamm_replica::relay::{
+    Backlog, Beats, Breaker, Gate, Permit, Pointer, ProducedBytes, Span, Way,
+};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -145,8 +147,8 @@ impl Sender {
     /// Returns the bytes that were produced to relayed partitions since their counters were `last`, and updates those.
     fn newly_produced(
         &self,
-        last: &mut BTreeMap<FetchKey, Produced>,
-    ) -> BTreeMap<FetchKey, Produced> {
+        last: &mut BTreeMap<FetchKey, ProducedBytes>,
+    ) -> BTreeMap<FetchKey, ProducedBytes> {
         let earlier = std::mem::take(last);
         let hosted = self.replicas.hosted();
 
@@ -156,7 +158,7 @@ impl Sender {
             let now = partition.traffic().produced();
             last.insert(key, now);
             if let Some(before) = earlier.get(&key).filter(|before| **before != now) {
-                let new = Produced {
+                let new = ProducedBytes {
                     bytes: now.bytes.saturating_sub(before.bytes),
                     late_bytes: now.late_bytes.saturating_sub(before.late_bytes),
                 };

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use klamm_net::BufferPool;
-use klamm_net::peer::{Answer, Asked};
+use klamm_net::peer::{Answer, InFlightRequest};
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::KlammPipeline;
 use klamm_protocol::messages::fetch_response::KlammOffer;
@@ -61,7 +61,7 @@ pub(super) struct InFlight {
 
 #[derive(Clone, Copy)]
 struct SentFetch {
-    asked: Asked,
+    asked: InFlightRequest,
     at: Instant,
 }
 

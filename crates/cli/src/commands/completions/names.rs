@@ -6,7 +6,7 @@ use clap::{Args, Command};
 use klamm_config::setting::Scope;
 use klamm_config::table;
 
-use super::typed::Typed;
+use super::typed::TypedWords;
 use crate::commands::connect::Api;
 use crate::commands::registry::RegistryAddress;
 use crate::connection::{Connection, Profile, choice};
@@ -39,7 +39,7 @@ enum Names {
 impl CompleteNames {
     /// Prints the names. The scripts hide a failure, so names that cannot be fetched quickly are left out.
     pub(crate) async fn run(&self, commands: Command) -> Result<(), Failure> {
-        let typed = Typed::parse(commands, &self.words);
+        let typed = TypedWords::parse(commands, &self.words);
         let Some(wanted) = names_after(&typed) else {
             return Ok(());
         };
@@ -54,7 +54,7 @@ impl CompleteNames {
     }
 }
 
-async fn names(typed: &Typed, wanted: Names) -> Result<Vec<String>, Failure> {
+async fn names(typed: &TypedWords, wanted: Names) -> Result<Vec<String>, Failure> {
     Ok(match wanted {
         Names::Settings(scope) => table::all(scope)
             .map(|setting| setting.name.to_owned())
@@ -100,7 +100,7 @@ async fn names(typed: &Typed, wanted: Names) -> Result<Vec<String>, Failure> {
 }
 
 /// Chooses the cluster that the command line names, and returns a connection to it.
-fn cluster(typed: &Typed) -> Result<Connection, Failure> {
+fn cluster(typed: &TypedWords) -> Result<Connection, Failure> {
     let flag = typed.value("profile");
     let profile = choice::profile_name(flag.as_deref())
         .ok()
@@ -115,7 +115,7 @@ fn cluster(typed: &Typed) -> Result<Connection, Failure> {
 }
 
 /// Returns the kind of names that follow these words.
-fn names_after(typed: &Typed) -> Option<Names> {
+fn names_after(typed: &TypedWords) -> Option<Names> {
     let (command, action) = typed.path.split_once(' ').unwrap_or((&typed.path, ""));
     // The last word may be an option that still lacks its value.
     if let Some(option) = &typed.open_option {
@@ -167,7 +167,7 @@ fn value_of(command: &str, action: &str, option: &str) -> Option<Names> {
 }
 
 /// Returns the kind of resource whose settings `klamm config` is about.
-fn scope_of(typed: &Typed) -> Scope {
+fn scope_of(typed: &TypedWords) -> Scope {
     match (typed.value("topic"), typed.value("group")) {
         (Some(_), _) => Scope::Topic,
         (_, Some(_)) => Scope::Group,
@@ -217,7 +217,7 @@ mod tests {
         ];
         for (line, expected) in table {
             let words = Vec::from_iter(line.split_whitespace().map(str::to_owned));
-            let typed = Typed::parse(Cli::definition(), &words);
+            let typed = TypedWords::parse(Cli::definition(), &words);
             assert_eq!(names_after(&typed), expected, "{line}");
         }
     }

@@ -8,7 +8,7 @@ use crate::terminal::leading_options::moved_behind_command;
 
 /// What the user has typed before the word that is to be completed.
 #[derive(Debug, Default)]
-pub(super) struct Typed {
+pub(super) struct TypedWords {
     /// The command's words, as `topic delete`.
     pub(super) path: String,
     /// The number of values that belong to no option.
@@ -19,7 +19,7 @@ pub(super) struct Typed {
     values: BTreeMap<String, String>,
 }
 
-impl Typed {
+impl TypedWords {
     pub(super) fn parse(root: Command, words: &[String]) -> Self {
         let line = ["klamm"]
             .into_iter()

@@ -136,7 +136,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Failure> {
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Named {
+pub(super) struct NamedConnectors {
     /// Names of connectors
     #[arg(value_name = "CONNECTOR", required = true)]
     pub(super) names: Vec<String>,
@@ -145,7 +145,7 @@ pub(super) struct Named {
     pub(super) api: Api,
 }
 
-impl Named {
+impl NamedConnectors {
     /// Sends a request to a path below each connector, and prints what is `done`.
     pub(super) async fn each(
         &self,

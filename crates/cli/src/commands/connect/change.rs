@@ -7,13 +7,13 @@ use klamm_connect::config::Settings;
 use klamm_connect::{NewConnector, TargetState};
 use serde_json::{Value, json};
 
-use super::api::{Api, Named, cell, check_name, items};
+use super::api::{Api, NamedConnectors, cell, check_name, items};
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
 #[derive(Args, Debug)]
-struct Described {
+struct ConnectorFiles {
     /// Files with one connector each, as properties or JSON
     #[arg(value_name = "FILE", required_unless_present = "set")]
     files: Vec<PathBuf>,
@@ -26,7 +26,7 @@ struct Described {
     api: Api,
 }
 
-impl Described {
+impl ConnectorFiles {
     /// Returns the connectors, or fails with every error of their settings. With `checks`, the
     /// worker also checks the database or store of each.
     async fn validated(&self, checks: bool) -> Result<Vec<NewConnector>, Failure> {
@@ -130,7 +130,7 @@ Examples:
     -s file=app.log -s topic=lines")]
 pub(super) struct Create {
     #[command(flatten)]
-    described: Described,
+    described: ConnectorFiles,
 
     /// Replace the settings if the connector already exists
     #[arg(long)]
@@ -186,7 +186,7 @@ impl Create {
 #[command(after_help = "Examples:\n  klamm connect validate lines.properties")]
 pub(super) struct Validate {
     #[command(flatten)]
-    described: Described,
+    described: ConnectorFiles,
 
     /// Check only the settings
     #[arg(long)]
@@ -261,7 +261,7 @@ impl Edit {
 )]
 pub(super) struct Restart {
     #[command(flatten)]
-    named: Named,
+    named: NamedConnectors,
 
     /// Restart only failed connectors and tasks
     #[arg(long)]

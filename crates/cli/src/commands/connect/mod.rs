@@ -8,7 +8,7 @@ mod worker;
 
 use clap::{Args, Subcommand};
 
-use self::api::Named;
+use self::api::NamedConnectors;
 use self::worker::WorkerOptions;
 pub(crate) use self::worker::plugins_for;
 pub(crate) use self::{api::Api, change::validate};
@@ -49,13 +49,13 @@ enum ConnectCommand {
     Edit(change::Edit),
     /// Pause connectors; their tasks stay assigned
     #[command(after_help = "Examples:\n  klamm connect pause lines")]
-    Pause(Named),
+    Pause(NamedConnectors),
     /// Resume paused or stopped connectors
     #[command(after_help = "Examples:\n  klamm connect resume lines")]
-    Resume(Named),
+    Resume(NamedConnectors),
     /// Stop connectors and remove their tasks, so that their offsets can be changed
     #[command(after_help = "Examples:\n  klamm connect stop lines")]
-    Stop(Named),
+    Stop(NamedConnectors),
     Restart(change::Restart),
     Offsets(offsets::Offsets),
     /// Delete connectors; their offsets are kept
@@ -65,7 +65,7 @@ enum ConnectCommand {
         caution: Caution,
 
         #[command(flatten)]
-        named: Named,
+        named: NamedConnectors,
     },
 }
 

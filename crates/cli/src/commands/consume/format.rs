@@ -1,6 +1,6 @@
 //! `--format`: a text with `%` tokens, those of kcat, written for every record.
 
-use crate::commands::consume::record::Consumed;
+use crate::commands::consume::record::ConsumedRecord;
 use crate::terminal::escapes::unescape;
 use crate::terminal::printable::push_printable;
 
@@ -102,13 +102,13 @@ impl Format {
     }
 
     /// Appends the record to `out`.
-    pub(crate) fn write(&self, record: &Consumed<'_>, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, record: &ConsumedRecord<'_>, out: &mut Vec<u8>) {
         for piece in &self.pieces {
             self.write_piece(piece, record, out);
         }
     }
 
-    fn write_piece(&self, piece: &Piece, record: &Consumed<'_>, out: &mut Vec<u8>) {
+    fn write_piece(&self, piece: &Piece, record: &ConsumedRecord<'_>, out: &mut Vec<u8>) {
         match piece {
             Piece::Text(text) => out.extend_from_slice(text),
             Piece::Topic => out.extend_from_slice(record.topic.as_bytes()),
@@ -126,7 +126,7 @@ impl Format {
         }
     }
 
-    fn write_headers(&self, record: &Consumed<'_>, out: &mut Vec<u8>) {
+    fn write_headers(&self, record: &ConsumedRecord<'_>, out: &mut Vec<u8>) {
         for (index, (name, value)) in record.headers.iter().enumerate() {
             if index > 0 {
                 out.push(b',');
@@ -187,8 +187,8 @@ mod tests {
     use super::*;
     use crate::commands::consume::record::TimestampSource;
 
-    fn record<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> Consumed<'a> {
-        Consumed {
+    fn record<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> ConsumedRecord<'a> {
+        ConsumedRecord {
             topic: "t",
             partition: 3,
             offset: 42,
@@ -200,7 +200,7 @@ mod tests {
         }
     }
 
-    fn written(format: &Format, record: &Consumed<'_>) -> Vec<u8> {
+    fn written(format: &Format, record: &ConsumedRecord<'_>) -> Vec<u8> {
         let mut out = Vec::new();
         format.write(record, &mut out);
         out

@@ -6,12 +6,12 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::commands::consume::format::push_number;
-use crate::commands::consume::record::{Consumed, TimestampSource};
-use crate::commands::consume::schema::Decoded;
+use crate::commands::consume::record::{ConsumedRecord, TimestampSource};
+use crate::commands::consume::schema::DecodedRecord;
 use crate::terminal::printable::{has_late_control, printable_json};
 
 /// Appends the record and a line feed to `out`.
-pub(crate) fn write(record: &Consumed<'_>, out: &mut Vec<u8>) {
+pub(crate) fn write(record: &ConsumedRecord<'_>, out: &mut Vec<u8>) {
     write_start(record, out);
     write_bytes(out, "key", record.key);
     out.push(b',');
@@ -20,7 +20,11 @@ pub(crate) fn write(record: &Consumed<'_>, out: &mut Vec<u8>) {
 }
 
 /// The same with the key and the value as the console exports them, where JSON is no string.
-pub(super) fn write_decoded(record: &Consumed<'_>, decoded: &Decoded<'_>, out: &mut Vec<u8>) {
+pub(super) fn write_decoded(
+    record: &ConsumedRecord<'_>,
+    decoded: &DecodedRecord<'_>,
+    out: &mut Vec<u8>,
+) {
     write_start(record, out);
     let end = format!(
         "{},{}}}\n",
@@ -31,7 +35,7 @@ pub(super) fn write_decoded(record: &Consumed<'_>, decoded: &Decoded<'_>, out: &
 }
 
 /// Writes all that stands before the key.
-fn write_start(record: &Consumed<'_>, out: &mut Vec<u8>) {
+fn write_start(record: &ConsumedRecord<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(b"{\"topic\":");
     write_text(out, record.topic);
     out.extend_from_slice(b",\"partition\":");
@@ -50,7 +54,7 @@ fn write_start(record: &Consumed<'_>, out: &mut Vec<u8>) {
 }
 
 /// Writes the field `headers`, unless the record has none.
-fn write_headers(record: &Consumed<'_>, out: &mut Vec<u8>) {
+fn write_headers(record: &ConsumedRecord<'_>, out: &mut Vec<u8>) {
     if record.headers.is_empty() {
         return;
     }
@@ -108,8 +112,8 @@ mod tests {
     fn record<'a>(
         headers: Vec<(&'static str, Option<&'a [u8]>)>,
         value: Option<&'a [u8]>,
-    ) -> Consumed<'a> {
-        Consumed {
+    ) -> ConsumedRecord<'a> {
+        ConsumedRecord {
             topic: "t",
             partition: 3,
             offset: 42,
@@ -124,7 +128,7 @@ mod tests {
         }
     }
 
-    fn written(record: &Consumed<'_>) -> String {
+    fn written(record: &ConsumedRecord<'_>) -> String {
         let mut out = Vec::new();
         write(record, &mut out);
         String::from_utf8(out).unwrap()

@@ -9,7 +9,7 @@ use klamm_reader::{Ranges, Scan};
 
 use crate::commands::consume::printer::Printer;
 use crate::commands::consume::reader::failure;
-use crate::commands::consume::record::{Consumed, TimestampSource, damaged};
+use crate::commands::consume::record::{ConsumedRecord, TimestampSource, damaged};
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::progress_line::ProgressLine;
@@ -89,7 +89,7 @@ async fn read(consumer: &mut Consumer, ranges: &Ranges) -> Result<Table, Failure
         for record in &records {
             let record = record.map_err(|error| damaged(&records, &error))?;
             if record.offset < end {
-                table.add(records.partition(), &Consumed::new(&records, &record));
+                table.add(records.partition(), &ConsumedRecord::new(&records, &record));
             }
         }
 
@@ -110,7 +110,7 @@ async fn read(consumer: &mut Consumer, ranges: &Ranges) -> Result<Table, Failure
 }
 
 impl Table {
-    fn add(&mut self, partition: &TopicPartition, record: &Consumed<'_>) {
+    fn add(&mut self, partition: &TopicPartition, record: &ConsumedRecord<'_>) {
         let Some(key) = record.key else {
             self.keyless += 1;
             return;
@@ -165,7 +165,7 @@ impl Table {
 }
 
 impl Entry {
-    fn new(record: &Consumed<'_>) -> Self {
+    fn new(record: &ConsumedRecord<'_>) -> Self {
         let headers = record.headers.iter();
         let headers = headers.map(|(name, value)| (name.to_string(), value.map(<[u8]>::to_vec)));
         Self {
@@ -187,10 +187,10 @@ impl Entry {
         ENTRY_BYTES + length(&self.value) + headers.sum::<usize>()
     }
 
-    fn record<'e>(&'e self, topic: &'e str, key: &'e [u8]) -> Consumed<'e> {
+    fn record<'e>(&'e self, topic: &'e str, key: &'e [u8]) -> ConsumedRecord<'e> {
         let headers = self.headers.iter();
         let headers = headers.map(|(name, value)| (name.as_str().into(), value.as_deref()));
-        Consumed {
+        ConsumedRecord {
             topic,
             partition: self.partition,
             offset: self.offset,

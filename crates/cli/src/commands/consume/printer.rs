@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal};
 use klamm_client::Records;
 
 use crate::commands::consume::format::Format;
-use crate::commands::consume::record::{Consumed, damaged};
-use crate::commands::consume::schema::{Decoded, Decoding};
+use crate::commands::consume::record::{ConsumedRecord, damaged};
+use crate::commands::consume::schema::{DecodedRecord, RecordDecoder};
 use crate::commands::consume::selection::Selection;
 use crate::commands::consume::{change, json};
 use crate::terminal::count::counted;
@@ -27,12 +27,12 @@ pub(crate) enum Style {
 }
 
 /// Appends a record's text, or says why it has none.
-type WriteRecord = dyn Fn(&Consumed<'_>, &mut Vec<u8>) -> Result<(), String>;
+type WriteRecord = dyn Fn(&ConsumedRecord<'_>, &mut Vec<u8>) -> Result<(), String>;
 
 /// Prints records to standard output, and counts how many are still wanted.
 pub(crate) struct Printer {
     style: Style,
-    decoding: Option<Decoding>,
+    decoding: Option<RecordDecoder>,
     selection: Option<Selection>,
     output: Output,
     left: Option<u64>,
@@ -49,7 +49,7 @@ pub(crate) struct Printer {
 impl Printer {
     pub(crate) fn new(
         style: Style,
-        decoding: Option<Decoding>,
+        decoding: Option<RecordDecoder>,
         output: Output,
         max_count: Option<u64>,
     ) -> Self {
@@ -115,7 +115,7 @@ impl Printer {
         printed_to
     }
 
-    pub(super) async fn print_one(&mut self, record: &Consumed<'_>) -> Result<(), Failure> {
+    pub(super) async fn print_one(&mut self, record: &ConsumedRecord<'_>) -> Result<(), Failure> {
         self.decode_and_format(record).await?;
         self.write_buffer()
     }
@@ -185,7 +185,7 @@ impl Printer {
                 return Ok(record.offset);
             }
 
-            let record = Consumed::new(records, &record);
+            let record = ConsumedRecord::new(records, &record);
             if self.decoding.is_some() {
                 self.decode_and_format(&record).await?;
             } else {
@@ -195,7 +195,7 @@ impl Printer {
         Ok(records.next_offset())
     }
 
-    async fn decode_and_format(&mut self, record: &Consumed<'_>) -> Result<(), Failure> {
+    async fn decode_and_format(&mut self, record: &ConsumedRecord<'_>) -> Result<(), Failure> {
         let Some(decoding) = &mut self.decoding else {
             return self.format(record, None);
         };
@@ -214,8 +214,8 @@ impl Printer {
 
     fn format(
         &mut self,
-        record: &Consumed<'_>,
-        decoded: Option<&Decoded<'_>>,
+        record: &ConsumedRecord<'_>,
+        decoded: Option<&DecodedRecord<'_>>,
     ) -> Result<(), Failure> {
         self.printed += 1;
         self.left = self.left.map(|left| left - 1);
@@ -229,7 +229,7 @@ impl Printer {
                 let number = decoded.key.integer().map(|number| number.to_string());
                 let key = number.as_deref().map(str::as_bytes).or(record.key);
                 format.write(
-                    &Consumed {
+                    &ConsumedRecord {
                         key,
                         value,
                         ..record.clone()

@@ -17,7 +17,7 @@ pub(crate) enum TimestampSource {
 
 /// One record with its position. It borrows from the fetched batch.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Consumed<'a> {
+pub(crate) struct ConsumedRecord<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
@@ -30,7 +30,7 @@ pub(crate) struct Consumed<'a> {
     pub(crate) value: Option<&'a [u8]>,
 }
 
-impl<'a> Consumed<'a> {
+impl<'a> ConsumedRecord<'a> {
     pub(crate) fn new(batch: &'a Records, record: &Record<'a>) -> Self {
         let timestamp_source = match batch.header().attributes.timestamp_type() {
             TimestampType::CreateTime => TimestampSource::Create,

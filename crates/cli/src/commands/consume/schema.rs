@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use klamm_reader::{Bounds, Content, Decoder, SchemaFile};
 use klamm_registry::{Client, Error, KEY_HEADER, Payload, VALUE_HEADER};
 
-use crate::commands::consume::record::Consumed;
+use crate::commands::consume::record::ConsumedRecord;
 use crate::commands::consume::selection::Selection;
 use crate::commands::registry::RegistryAddress;
 use crate::commands::schema::read_file;
@@ -74,7 +74,7 @@ pub(super) struct SchemaArgs {
 }
 
 /// Decodes the records of one command.
-pub(crate) struct Decoding {
+pub(crate) struct RecordDecoder {
     key: Part,
     value: Part,
     /// The number of skipped records, if bad ones are skipped.
@@ -100,7 +100,7 @@ struct Part {
 }
 
 /// A record's key and value.
-pub(crate) struct Decoded<'r> {
+pub(crate) struct DecodedRecord<'r> {
     pub(crate) key: Content<'r>,
     pub(crate) value: Content<'r>,
 }
@@ -111,7 +111,7 @@ impl SchemaArgs {
         &self,
         is_for_people: bool,
         selection: Option<&Selection>,
-    ) -> Result<Option<Decoding>, Failure> {
+    ) -> Result<Option<RecordDecoder>, Failure> {
         let key_file = open(self.key_schema_file.as_deref(), self.key_message.as_deref()).await?;
         let value_file = open(self.schema_file.as_deref(), self.message.as_deref()).await?;
         let shows_all = self.decode || is_for_people;
@@ -130,7 +130,7 @@ impl SchemaArgs {
         };
 
         let is_named = self.address.is_named();
-        let mut decoding = Decoding::new(registry.as_ref(), is_named, selection);
+        let mut decoding = RecordDecoder::new(registry.as_ref(), is_named, selection);
         decoding.skipped = self.skip_bad_records.then_some(0);
         // A user who names a registry and gives `--decode` relies on decoded values. `--decode` does not do the same
         // for keys, which may be binary and only look as if they named a schema.
@@ -156,7 +156,7 @@ async fn open(path: Option<&Path>, message: Option<&str>) -> Result<Option<Schem
     file.map(Some).context(|| path.display().to_string())
 }
 
-impl Decoding {
+impl RecordDecoder {
     /// Returns a decoding whose results only a filter looks at. A registry that is a default, and
     /// not named, need not run.
     pub(crate) fn new(
@@ -187,11 +187,11 @@ impl Decoding {
     /// Decodes a record. `None` for one that is skipped.
     pub(crate) async fn decode<'r>(
         &mut self,
-        record: &Consumed<'r>,
-    ) -> Result<Option<Decoded<'r>>, Failure> {
+        record: &ConsumedRecord<'r>,
+    ) -> Result<Option<DecodedRecord<'r>>, Failure> {
         let key = record.payload(record.key, KEY_HEADER);
         let value = record.payload(record.value, VALUE_HEADER);
-        let decoded = Decoded {
+        let decoded = DecodedRecord {
             key: self.key.decode(record, key).await?,
             value: self.value.decode(record, value).await?,
         };
@@ -211,9 +211,9 @@ impl Decoding {
     /// Returns the record as it is printed.
     pub(super) fn shown<'r>(
         &self,
-        record: &Consumed<'r>,
-        decoded: &'r Decoded<'_>,
-    ) -> Consumed<'r> {
+        record: &ConsumedRecord<'r>,
+        decoded: &'r DecodedRecord<'_>,
+    ) -> ConsumedRecord<'r> {
         let bytes = |part: &Part, content: &'r Content<'_>, stored| {
             if part.is_shown {
                 content.bytes()
@@ -221,7 +221,7 @@ impl Decoding {
                 stored
             }
         };
-        Consumed {
+        ConsumedRecord {
             key: bytes(&self.key, &decoded.key, record.key),
             value: bytes(&self.value, &decoded.value, record.value),
             ..record.clone()
@@ -256,7 +256,7 @@ impl Part {
     /// have had a schema.
     async fn decode<'r>(
         &mut self,
-        record: &Consumed<'_>,
+        record: &ConsumedRecord<'_>,
         payload: Option<Payload<'r>>,
     ) -> Result<Content<'r>, Failure> {
         let content = match &mut self.file {

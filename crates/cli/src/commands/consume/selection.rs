@@ -4,8 +4,8 @@ use clap::Args;
 use klamm_filter::{Census, Filter};
 use klamm_operations::time;
 
-use crate::commands::consume::record::Consumed;
-use crate::commands::consume::schema::Decoded;
+use crate::commands::consume::record::ConsumedRecord;
+use crate::commands::consume::schema::DecodedRecord;
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Context, Failure, note};
 
@@ -63,8 +63,8 @@ impl Selection {
     /// Whether the filter admits a record.
     pub(crate) fn admits(
         &mut self,
-        record: &Consumed<'_>,
-        decoded: &Decoded<'_>,
+        record: &ConsumedRecord<'_>,
+        decoded: &DecodedRecord<'_>,
     ) -> Result<bool, Failure> {
         let headers = record.headers.iter();
         let fields = klamm_reader::fields(&decoded.key, &decoded.value)
@@ -111,7 +111,7 @@ impl Selection {
     }
 
     /// Returns the reason if the filter looks into a key or value that could not be decoded.
-    pub(crate) fn decoding_failure<'d>(&self, decoded: &'d Decoded<'_>) -> Option<&'d str> {
+    pub(crate) fn decoding_failure<'d>(&self, decoded: &'d DecodedRecord<'_>) -> Option<&'d str> {
         self.filter
             .paths()
             .iter()

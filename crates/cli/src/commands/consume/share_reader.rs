@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::commands::consume::printer::Printer;
 use crate::commands::consume::reader::{failure, idle};
-use crate::commands::consume::record::{Consumed, damaged};
+use crate::commands::consume::record::{ConsumedRecord, damaged};
 use crate::runtime::DELAY_NOTED;
 use crate::signals::asked_to_stop;
 use crate::terminal::failure::{Context, Failure};
@@ -109,7 +109,9 @@ async fn print(
                 return Ok(());
             }
             let record = record.map_err(|error| damaged(batch, &error))?;
-            printer.print_one(&Consumed::new(batch, &record)).await?;
+            printer
+                .print_one(&ConsumedRecord::new(batch, &record))
+                .await?;
             printer.flush()?;
 
             // A pipe takes thousands of records that `head -1` will never read.

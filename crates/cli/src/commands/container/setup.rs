@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use klamm_broker::{Observer, Server};
 use klamm_client::ClientConfig;
-use klamm_config::load::Loaded;
+use klamm_config::load::LoadedConfig;
 use klamm_node::process::supervisor;
 use klamm_node::services::{registry, validation};
 use tokio::time::{Instant, sleep};
@@ -47,7 +47,10 @@ pub(super) struct Setup {
 
 impl Setup {
     /// Reads the file, and holds the health check back. `None` without a file.
-    pub(super) fn of(options: &SetupOptions, loaded: &Loaded) -> Result<Option<Self>, Failure> {
+    pub(super) fn of(
+        options: &SetupOptions,
+        loaded: &LoadedConfig,
+    ) -> Result<Option<Self>, Failure> {
         let Some(path) = &options.apply else {
             return Ok(None);
         };

@@ -11,14 +11,14 @@ use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options,
 use klamm_operations::logins::acl_lockout;
 
 use super::connectors::{self, ConnectorChange};
-use super::records::{self, Filling};
+use super::records::{self, TopicRecords};
 use crate::commands::connect::Api;
 use crate::commands::database::CopiesPlan;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::question::listed;
 
 /// A file that is to be applied.
-pub(super) struct Wanted {
+pub(super) struct DesiredState {
     pub(super) file: File,
     /// The folder from which the file's paths are found.
     folder: PathBuf,
@@ -35,12 +35,12 @@ pub(super) struct Target<'t> {
 
 pub(super) struct Changes {
     pub(super) plan: Plan,
-    fillings: Vec<Filling>,
+    fillings: Vec<TopicRecords>,
     copies: Option<CopiesPlan>,
     connectors: Vec<ConnectorChange>,
 }
 
-impl Wanted {
+impl DesiredState {
     pub(super) fn new(file: File, folder: &Path) -> Self {
         let schemas = file.definitions.schemas.iter();
         let subjects = schemas.flat_map(|schemas| schemas.subjects.keys().cloned());
@@ -72,7 +72,7 @@ impl Target<'_> {
 impl Changes {
     pub(super) async fn plan(
         target: &Target<'_>,
-        wanted: &Wanted,
+        wanted: &DesiredState,
         options: &Options,
     ) -> Result<Self, Failure> {
         let file = &wanted.file;
@@ -130,7 +130,7 @@ impl Changes {
     /// Returns a line for each change.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines: Vec<_> = self.plan.changes.iter().map(ToString::to_string).collect();
-        lines.extend(self.fillings.iter().map(Filling::line));
+        lines.extend(self.fillings.iter().map(TopicRecords::line));
         lines.extend(self.copies.iter().flat_map(CopiesPlan::lines));
         lines.extend(self.connectors.iter().map(|change| change.line.clone()));
         lines
@@ -169,7 +169,7 @@ impl Changes {
 /// `definitions` as they are, so that `--prune` does not delete them.
 async fn plan_copies(
     target: &Target<'_>,
-    wanted: &Wanted,
+    wanted: &DesiredState,
     definitions: &mut Definitions,
 ) -> Result<Option<CopiesPlan>, Failure> {
     let Some(copies) = &wanted.file.copies else {

@@ -18,7 +18,7 @@ use crate::terminal::count::counted;
 use crate::terminal::failure::{Context, Failure, note};
 
 /// The records for one topic.
-pub(super) struct Filling {
+pub(super) struct TopicRecords {
     topic: String,
     records: Vec<FirstRecord>,
     /// The subjects whose latest schemas encode the keys and the values.
@@ -27,7 +27,7 @@ pub(super) struct Filling {
 }
 
 /// The bytes of a record's key and value.
-struct Encoded {
+struct EncodedRecord {
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
 }
@@ -49,7 +49,7 @@ pub(super) async fn plan(
     file: &File,
     subjects: &BTreeSet<String>,
     obstacles: &mut Vec<String>,
-) -> Result<Vec<Filling>, Failure> {
+) -> Result<Vec<TopicRecords>, Failure> {
     let defined = file.definitions.topics.as_ref();
     let mut fillings = Vec::new();
     for (topic, records) in file.records.iter().flatten() {
@@ -64,7 +64,7 @@ pub(super) async fn plan(
             None if !is_defined => obstacles.push(format!(
                 "topic {topic} has records in the file, but does not exist; add it to the topics section"
             )),
-            None | Some(0) if count > 0 => fillings.push(Filling {
+            None | Some(0) if count > 0 => fillings.push(TopicRecords {
                 topic: topic.clone(),
                 records: records.clone(),
                 key_subject: subject(topic, "key", subjects),
@@ -123,7 +123,7 @@ async fn offsets_used(admin: &Admin, topic: &str) -> Result<Option<u64>, Failure
 pub(super) async fn write(
     cluster: Cluster<'_>,
     config: &ProducerConfig,
-    fillings: &[Filling],
+    fillings: &[TopicRecords],
     made: &mut usize,
 ) -> Result<(), Failure> {
     for filling in fillings {
@@ -138,13 +138,13 @@ pub(super) async fn write(
     Ok(())
 }
 
-impl Filling {
+impl TopicRecords {
     pub(super) fn line(&self) -> String {
         let records = counted(self.records.len() as u64, "record");
         format!("+ {records} in topic {}", self.topic)
     }
 
-    async fn encode(&self, cluster: Cluster<'_>) -> Result<Vec<Encoded>, Failure> {
+    async fn encode(&self, cluster: Cluster<'_>) -> Result<Vec<EncodedRecord>, Failure> {
         let keys = serializer(cluster, self.key_subject.as_deref()).await?;
         let values = serializer(cluster, self.value_subject.as_deref()).await?;
         // A broker may not know the new topic yet. The producer then checks the partitions.
@@ -163,7 +163,7 @@ impl Filling {
 
             let key = bytes(record.key.as_deref(), keys.as_ref());
             let value = bytes(record.value.as_deref(), values.as_ref());
-            encoded.push(Encoded {
+            encoded.push(EncodedRecord {
                 key: key.context(|| format!("the key of record {number}"))?,
                 value: value.context(|| format!("the value of record {number}"))?,
             });
@@ -171,7 +171,7 @@ impl Filling {
         Ok(encoded)
     }
 
-    async fn send(&self, producer: &Producer, encoded: &[Encoded]) -> Result<(), Failure> {
+    async fn send(&self, producer: &Producer, encoded: &[EncodedRecord]) -> Result<(), Failure> {
         let mut deliveries = Vec::new();
         for (number, (record, encoded)) in (1..).zip(self.records.iter().zip(encoded)) {
             let headers = record.headers.iter().map(|(name, value)| Header {

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use klamm_client::{Admin, AdminConfig, ClientConfig, ProducerConfig};
 use klamm_operations::definitions::{Cluster, Options};
 
-use super::changes::{Changes, Target, Wanted};
+use super::changes::{Changes, DesiredState, Target};
 use crate::commands::connect::Api;
 use crate::terminal::failure::{Context, Failure, note};
 
 /// The definitions that `--apply` names.
 pub(crate) struct Stack {
     path: PathBuf,
-    wanted: Wanted,
+    wanted: DesiredState,
 }
 
 impl Stack {

@@ -11,11 +11,11 @@ use crate::terminal::failure::{Context, Failure};
 
 const DEFAULT_PORT: u16 = 8181;
 
-pub(super) type Serving = Pin<Box<dyn Future<Output = Infallible> + Send>>;
+pub(super) type ServerFuture = Pin<Box<dyn Future<Output = Infallible> + Send>>;
 
 impl Dev {
     /// Returns the catalog's address and its server. `None` in a build without tables.
-    pub(super) async fn start_catalog(&self) -> Result<Option<(String, Serving)>, Failure> {
+    pub(super) async fn start_catalog(&self) -> Result<Option<(String, ServerFuture)>, Failure> {
         let what = || "the Iceberg catalog (--catalog-port)".to_owned();
         // Commands from before there was a catalog keep working if its port is taken.
         let wanted = self

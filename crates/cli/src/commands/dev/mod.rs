@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use futures_util::FutureExt;
 use klamm_broker::schemas::SchemasSlot;
-use klamm_config::load::{DEFAULT_DATA_DIR, Loaded, Options, load};
+use klamm_config::load::{DEFAULT_DATA_DIR, LoadedConfig, Options, load};
 use klamm_node::container;
 use klamm_node::faults::Port;
 use klamm_node::process::supervisor;
@@ -197,7 +197,7 @@ impl Dev {
             .and(served)
     }
 
-    fn load(&self) -> Result<Loaded, Failure> {
+    fn load(&self) -> Result<LoadedConfig, Failure> {
         // The broker would read the path as a list, and write into a folder for each piece.
         if self.data.to_string_lossy().contains(',') {
             return Err(Failure::usage(

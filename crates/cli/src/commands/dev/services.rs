@@ -35,7 +35,7 @@ pub(super) struct Surroundings {
 }
 
 /// The services that have to be stopped in order.
-struct Running {
+struct RunningServices {
     registry: klamm_registry::Server,
     worker: Worker,
     rest: Option<klamm_rest::Server>,
@@ -103,7 +103,10 @@ impl Dev {
         }
     }
 
-    async fn start_services(&self, surroundings: &Surroundings) -> Result<Running, Failure> {
+    async fn start_services(
+        &self,
+        surroundings: &Surroundings,
+    ) -> Result<RunningServices, Failure> {
         let broker = surroundings.broker.to_string();
         let (registry, worker) = tokio::try_join!(
             self.start_registry(&broker),
@@ -117,7 +120,7 @@ impl Dev {
             let client = client.context(|| "the schema registry".to_owned())?;
             validation::connect(&surroundings.schemas, vec![client]);
         }
-        Ok(Running {
+        Ok(RunningServices {
             registry,
             worker,
             rest: None,
@@ -127,7 +130,7 @@ impl Dev {
     /// Starts the other services and serves. Returns the name of a service's topic once it was deleted.
     async fn serve_with(
         &mut self,
-        running: &mut Running,
+        running: &mut RunningServices,
         surroundings: &Surroundings,
         topics: &OwnTopics<'_>,
         stack: Option<Stack>,
@@ -135,7 +138,7 @@ impl Dev {
     ) -> Result<String, Failure> {
         // The topics' ids also reveal a topic that is deleted and created again.
         let present = topics.present().await?;
-        let Running {
+        let RunningServices {
             registry,
             worker,
             rest,
@@ -252,7 +255,7 @@ impl Dev {
     }
 }
 
-impl Running {
+impl RunningServices {
     /// The clients cannot leave their groups if the broker has failed, so they are dropped after a time.
     async fn stop(self, time_max: Duration) {
         let rest = async {

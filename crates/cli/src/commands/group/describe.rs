@@ -51,7 +51,7 @@ pub(crate) struct Describe {
 }
 
 /// A group with its offsets, each with the end of its partition.
-struct Described {
+struct DescribedGroup {
     group: GroupDescription,
     offsets: Vec<Position>,
     /// The states of a share group's records, in the partitions whose leaders report them. Empty for other groups.
@@ -89,7 +89,7 @@ impl Describe {
             .collect())
     }
 
-    fn print(&self, output: &mut Output, described: &Described) -> Result<(), Failure> {
+    fn print(&self, output: &mut Output, described: &DescribedGroup) -> Result<(), Failure> {
         let group = &described.group;
         let assignor = if group.assignor.is_empty() {
             String::new()
@@ -121,7 +121,7 @@ impl Describe {
     }
 }
 
-async fn describe(admin: &Admin, name: &str, with_times: bool) -> Result<Described, Failure> {
+async fn describe(admin: &Admin, name: &str, with_times: bool) -> Result<DescribedGroup, Failure> {
     let group = admin.describe_group(name).await?;
     let mut offsets = lag::positions(admin, &group).await?;
     if with_times {
@@ -133,14 +133,14 @@ async fn describe(admin: &Admin, name: &str, with_times: bool) -> Result<Describ
         shares = shares::read(admin, name).await?;
         shares.retain(|_, state| state.is_detailed);
     }
-    Ok(Described {
+    Ok(DescribedGroup {
         group,
         offsets,
         shares,
     })
 }
 
-fn offsets_table(described: &Described) -> Table {
+fn offsets_table(described: &DescribedGroup) -> Table {
     let mut table = Table::new(&[
         "TOPIC",
         ">PARTITION",
@@ -208,7 +208,7 @@ fn members_table(group: &GroupDescription) -> Table {
 }
 
 /// Returns the lag of the whole group, and of each topic where there are several.
-fn lag_line(described: &Described) -> String {
+fn lag_line(described: &DescribedGroup) -> String {
     let topics = lag::by_topic(&described.offsets);
     let total: i64 = topics.values().sum();
     match topics.len() {
@@ -220,7 +220,7 @@ fn lag_line(described: &Described) -> String {
     }
 }
 
-fn as_json(described: &Described) -> Value {
+fn as_json(described: &DescribedGroup) -> Value {
     let group = &described.group;
     let offset = |position: &Position| {
         json!({

@@ -45,14 +45,14 @@ pub(crate) fn dump(
     }
 }
 
-type Walked = Result<(), ScanError>;
+type ScanResult = Result<(), ScanError>;
 
 fn dump_headers(
     report: &mut Report,
     file: &dyn File,
     size: u64,
     expected: &mut i64,
-) -> Result<Walked, Failure> {
+) -> Result<ScanResult, Failure> {
     let mut headers = Headers::new(file, 0, size);
     loop {
         match headers.next_batch() {
@@ -69,7 +69,7 @@ fn dump_batches(
     size: u64,
     expected: &mut i64,
     depth: Depth,
-) -> Result<Walked, Failure> {
+) -> Result<ScanResult, Failure> {
     let mut batches = Batches::new(file, 0, size);
     loop {
         match batches.next_batch() {

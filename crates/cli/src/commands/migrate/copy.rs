@@ -4,7 +4,7 @@
 
 use std::ops::ControlFlow;
 
-use klamm_exact::migration::{Copying, End, Progress};
+use klamm_exact::migration::{CopyPhase, End, Progress};
 use klamm_operations::definitions::Plan;
 
 use super::Migrate;
@@ -69,7 +69,7 @@ impl Migrate {
     }
 
     /// Shows the progress until the move is finished, or with `--once` until it has caught up.
-    async fn copy(&self, copying: &Copying<'_>, output: &mut Output) -> Result<(), Failure> {
+    async fn copy(&self, copying: &CopyPhase<'_>, output: &mut Output) -> Result<(), Failure> {
         let mut line = ProgressLine::new(/* is_quiet_terminal */ true);
         // The callback cannot return a failure, so it leaves one here and breaks.
         let mut printed = Ok(());

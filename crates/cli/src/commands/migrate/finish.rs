@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use klamm_exact::migration::{Comparing, Outlook, Switch, SwitchOptions, Verdict};
+use klamm_exact::migration::{ComparisonProgress, Outlook, Switch, SwitchOptions, Verdict};
 use klamm_operations::doctor::Report;
 use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};
@@ -128,13 +128,13 @@ fn consequence(outlook: &Outlook) -> String {
 }
 
 /// Returns a watcher of a comparison that keeps a line of progress.
-fn progress() -> impl FnMut(Comparing) {
+fn progress() -> impl FnMut(ComparisonProgress) {
     let mut line = ProgressLine::new(true);
     move |comparing| match comparing {
-        Comparing::Records { done, total } => {
+        ComparisonProgress::Records { done, total } => {
             line.show(|| format!("compared {done} of {total} partitions"))
         }
-        Comparing::Definitions => line.clear(),
+        ComparisonProgress::Definitions => line.clear(),
     }
 }
 

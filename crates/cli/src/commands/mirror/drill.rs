@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::FileOptions;
 use super::losses::{self, Tense};
-use super::status::Watched;
+use super::status::WatchedFlow;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -33,7 +33,7 @@ pub(super) struct Drill {
 impl Drill {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let mut reports = Vec::new();
-        for mut watched in Watched::all(&self.file)? {
+        for mut watched in WatchedFlow::all(&self.file)? {
             // The reverse direction of each flow is listed too. It has no report while it has no mirrored topics.
             let Some(mut report) = watched.report().await else {
                 continue;

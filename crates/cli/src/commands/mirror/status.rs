@@ -45,12 +45,12 @@ pub(super) struct Status {
 }
 
 /// A flow whose status is read again and again.
-pub(super) struct Watched {
+pub(super) struct WatchedFlow {
     observer: Observer,
     pub(super) exact: Arc<Mirror>,
 }
 
-impl Watched {
+impl WatchedFlow {
     /// Returns the enabled flows, and their ways back.
     pub(super) fn all(file: &FileOptions) -> Result<Vec<Self>, Failure> {
         let mirrors = file.exact_mirrors()?.into_iter();
@@ -97,7 +97,7 @@ impl Watched {
 
 impl Status {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let mut flows = Watched::all(&self.file)?;
+        let mut flows = WatchedFlow::all(&self.file)?;
         if !self.once && !self.json && io::stdout().is_terminal() {
             return watch(&mut flows, output).await;
         }
@@ -123,7 +123,7 @@ impl Status {
     }
 }
 
-async fn watch(flows: &mut [Watched], output: &mut Output) -> Result<(), Failure> {
+async fn watch(flows: &mut [WatchedFlow], output: &mut Output) -> Result<(), Failure> {
     loop {
         let text = render_all(&noting_delay(read(flows)).await?);
         let rows = terminal_size::terminal_size()
@@ -142,7 +142,7 @@ async fn watch(flows: &mut [Watched], output: &mut Output) -> Result<(), Failure
 }
 
 /// Returns each flow's status, with the topics that lag most first.
-async fn read(flows: &mut [Watched]) -> Result<Vec<FlowStatus>, Failure> {
+async fn read(flows: &mut [WatchedFlow]) -> Result<Vec<FlowStatus>, Failure> {
     let mut statuses = Vec::new();
     for watched in flows {
         let Some(Report { mut status, .. }) = watched.report().await else {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use klamm_client::{Admin, Quorum, QuorumReplica, Uuid};
-use klamm_config::load::{Loaded, Options, load};
+use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_text::endpoint::HostPort;
 use klamm_text::properties;
 
@@ -171,7 +171,7 @@ fn voter_of_file(file: &Path) -> Result<NewVoter, Failure> {
         file: Some(file.to_owned()),
         ..Options::default()
     };
-    let Loaded { node, .. } = load(&options).map_err(all_problems)?;
+    let LoadedConfig { node, .. } = load(&options).map_err(all_problems)?;
     if node.advertised_controller_listeners.is_empty() {
         return Err(Failure::new(format!(
             "{}: this node is not a controller",

@@ -11,8 +11,8 @@ use serde_json::json;
 use crate::commands::consume::assignment;
 use crate::commands::consume::position::Position;
 use crate::commands::consume::reader;
-use crate::commands::consume::record::Consumed;
-use crate::commands::consume::schema::Decoding;
+use crate::commands::consume::record::ConsumedRecord;
+use crate::commands::consume::schema::RecordDecoder;
 use crate::commands::consume::selection::{Selection, parse_filter};
 use crate::commands::produce::placement::partitioner_parser;
 use crate::commands::registry::RegistryAddress;
@@ -147,7 +147,7 @@ struct RiskArgs {
 /// `--filter`, with the decoding that it needs.
 struct DecodingFilter {
     selection: Selection,
-    decoding: Decoding,
+    decoding: RecordDecoder,
 }
 
 impl CopyTopic {
@@ -301,7 +301,7 @@ impl CopyTopic {
 impl DecodingFilter {
     fn new(filter: Filter, source: &Side) -> Self {
         let selection = Selection::new(filter);
-        let decoding = Decoding::new(
+        let decoding = RecordDecoder::new(
             source.registry.as_ref(),
             source.is_registry_named,
             Some(&selection),
@@ -319,7 +319,7 @@ impl RecordFilter for DecodingFilter {
         batch: &Records,
         record: &Record<'_>,
     ) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
-        let record = Consumed::new(batch, record);
+        let record = ConsumedRecord::new(batch, record);
         let Some(decoded) = self.decoding.decode(&record).await? else {
             return Ok(false);
         };

@@ -56,7 +56,7 @@ pub(crate) struct Describe {
 }
 
 /// A topic with its own settings.
-type Described = (Arc<Topic>, Vec<ConfigEntry>);
+type DescribedTopic = (Arc<Topic>, Vec<ConfigEntry>);
 
 /// Returns the reassignments in progress. They need DESCRIBE on the cluster and an active controller, and this command
 /// must work without either.
@@ -141,7 +141,7 @@ impl Describe {
 
     /// Whether the sizes of a topic's tiers are shown. They are not with a filter: filters are for
     /// emergencies, when sizes would be slow to get.
-    fn shows_tiers(&self, (_, settings): &Described) -> bool {
+    fn shows_tiers(&self, (_, settings): &DescribedTopic) -> bool {
         let setting = settings
             .iter()
             .find(|entry| entry.name == "remote.storage.enable");
@@ -152,7 +152,7 @@ impl Describe {
     fn print(
         &self,
         output: &mut Output,
-        described @ (topic, settings): &Described,
+        described @ (topic, settings): &DescribedTopic,
         tiers: &Tiers,
         expectations: &Expectations,
     ) -> Result<(), Failure> {
@@ -205,7 +205,7 @@ impl Describe {
 
     fn as_json(
         &self,
-        described @ (topic, settings): &Described,
+        described @ (topic, settings): &DescribedTopic,
         tiers: &Tiers,
         expectations: &Expectations,
     ) -> Value {
@@ -239,7 +239,10 @@ impl Describe {
 }
 
 /// Adds each topic's own settings; a topic whose settings may not be seen has none here.
-async fn with_settings(admin: &Admin, topics: Vec<Arc<Topic>>) -> Result<Vec<Described>, Failure> {
+async fn with_settings(
+    admin: &Admin,
+    topics: Vec<Arc<Topic>>,
+) -> Result<Vec<DescribedTopic>, Failure> {
     let resources: Vec<_> = topics
         .iter()
         .map(|topic| ConfigResource::topic(&*topic.name))

@@ -61,7 +61,7 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
 }
 
 /// An offset, and the time of its record where one was asked for.
-type Listed = (Option<i64>, Option<i64>);
+type OffsetAndTimestamp = (Option<i64>, Option<i64>);
 
 impl Offsets {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
@@ -86,7 +86,7 @@ impl Offsets {
         admin: &Admin,
         partitions: &[TopicPartition],
         spec: OffsetSpec,
-    ) -> Result<BTreeMap<TopicPartition, Listed>, Failure> {
+    ) -> Result<BTreeMap<TopicPartition, OffsetAndTimestamp>, Failure> {
         let level = if self.read_committed {
             IsolationLevel::ReadCommitted
         } else {
@@ -113,8 +113,8 @@ impl Offsets {
     fn print_range(
         &self,
         output: &mut Output,
-        first: &BTreeMap<TopicPartition, Listed>,
-        end: &BTreeMap<TopicPartition, Listed>,
+        first: &BTreeMap<TopicPartition, OffsetAndTimestamp>,
+        end: &BTreeMap<TopicPartition, OffsetAndTimestamp>,
     ) -> Result<(), Failure> {
         let rows = first.iter().filter_map(|(name, (first, _))| {
             let (end, _) = end.get(name)?;
@@ -139,10 +139,10 @@ impl Offsets {
     fn print_at(
         &self,
         output: &mut Output,
-        found: &BTreeMap<TopicPartition, Listed>,
+        found: &BTreeMap<TopicPartition, OffsetAndTimestamp>,
     ) -> Result<(), Failure> {
         if self.json {
-            let row = |(name, (offset, time)): (&TopicPartition, &Listed)| json!({ "topic": *name.topic, "partition": name.partition, "offset": offset, "timestamp": time });
+            let row = |(name, (offset, time)): (&TopicPartition, &OffsetAndTimestamp)| json!({ "topic": *name.topic, "partition": name.partition, "offset": offset, "timestamp": time });
             return output.json(&found.iter().map(row).collect::<Value>());
         }
 

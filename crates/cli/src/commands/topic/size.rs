@@ -39,7 +39,7 @@ pub(crate) struct Size {
 
 /// The disk space that the replicas of one topic use.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Taken {
+struct DiskUsage {
     partitions: usize,
     replicas: usize,
     /// Of one copy: the largest replica of each partition.
@@ -57,7 +57,8 @@ impl Size {
             missing?;
         }
 
-        let mut topics: Vec<(String, Taken)> = sizes(&admin, &wanted).await?.into_iter().collect();
+        let mut topics: Vec<(String, DiskUsage)> =
+            sizes(&admin, &wanted).await?.into_iter().collect();
         topics.sort_by(|(name, taken), (other_name, other)| {
             other
                 .all_copies
@@ -75,7 +76,7 @@ impl Size {
     }
 }
 
-async fn sizes(admin: &Admin, wanted: &[String]) -> Result<BTreeMap<String, Taken>, Failure> {
+async fn sizes(admin: &Admin, wanted: &[String]) -> Result<BTreeMap<String, DiskUsage>, Failure> {
     let mut replicas: Vec<(TopicPartition, u64)> = Vec::new();
     for node in admin.describe_cluster(false).await?.brokers {
         for directory in admin.describe_log_dirs(node.broker.id).await? {
@@ -95,8 +96,8 @@ async fn sizes(admin: &Admin, wanted: &[String]) -> Result<BTreeMap<String, Take
     Ok(by_topic(&replicas))
 }
 
-fn by_topic(replicas: &[(TopicPartition, u64)]) -> BTreeMap<String, Taken> {
-    let mut topics: BTreeMap<String, Taken> = BTreeMap::new();
+fn by_topic(replicas: &[(TopicPartition, u64)]) -> BTreeMap<String, DiskUsage> {
+    let mut topics: BTreeMap<String, DiskUsage> = BTreeMap::new();
     let mut largest: BTreeMap<&TopicPartition, u64> = BTreeMap::new();
     for (partition, size) in replicas {
         let taken = topics.entry(partition.topic.to_string()).or_default();
@@ -114,7 +115,7 @@ fn by_topic(replicas: &[(TopicPartition, u64)]) -> BTreeMap<String, Taken> {
     topics
 }
 
-fn table_of(topics: &[(String, Taken)]) -> Table {
+fn table_of(topics: &[(String, DiskUsage)]) -> Table {
     let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">REPLICAS", ">ONE COPY", ">ON DISK"]);
     for (name, taken) in topics {
         table.row([
@@ -128,7 +129,7 @@ fn table_of(topics: &[(String, Taken)]) -> Table {
     table
 }
 
-fn as_json((name, taken): &(String, Taken)) -> Value {
+fn as_json((name, taken): &(String, DiskUsage)) -> Value {
     json!({
         "topic": name,
         "partitions": taken.partitions,
@@ -151,13 +152,13 @@ mod tests {
             replica("a", 1, 5),
             replica("b", 0, 1),
         ];
-        let a = Taken {
+        let a = DiskUsage {
             partitions: 2,
             replicas: 3,
             one_copy: 15,
             all_copies: 23,
         };
-        let b = Taken {
+        let b = DiskUsage {
             partitions: 1,
             replicas: 1,
             one_copy: 1,

@@ -52,7 +52,7 @@ pub(crate) struct Remove {
 }
 
 /// What one broker is to remove.
-struct Chosen<'t> {
+struct BrokerSelection<'t> {
     broker: i32,
     topics: Vec<&'t DeletedTopic>,
     folders: Vec<&'t Folder>,
@@ -81,7 +81,7 @@ impl Remove {
         self.check_names(&chosen, &gone)?;
 
         let mut output = Output::stdout();
-        let lines = Vec::from_iter(chosen.iter().flat_map(Chosen::lines));
+        let lines = Vec::from_iter(chosen.iter().flat_map(BrokerSelection::lines));
         if self.dry_run {
             for line in &lines {
                 output.line(format!("would remove {line}"))?;
@@ -130,7 +130,7 @@ impl Remove {
         Ok(gone)
     }
 
-    fn choose<'t>(&self, broker: i32, trash: &'t Trash, gone: &[String]) -> Chosen<'t> {
+    fn choose<'t>(&self, broker: i32, trash: &'t Trash, gone: &[String]) -> BrokerSelection<'t> {
         if self.strays && trash.omitted_folders > 0 {
             note(&format!(
                 "broker {broker} listed only some of its directories: repeat this command"
@@ -155,7 +155,7 @@ impl Remove {
                 || self.names.iter().any(|name| names_folder(name, folder))
         });
         let folders = Vec::from_iter(folders);
-        Chosen {
+        BrokerSelection {
             broker,
             topics,
             folders,
@@ -163,7 +163,7 @@ impl Remove {
     }
 
     /// Nothing is removed if one name is wrong.
-    fn check_names(&self, chosen: &[Chosen<'_>], gone: &[String]) -> Result<(), Failure> {
+    fn check_names(&self, chosen: &[BrokerSelection<'_>], gone: &[String]) -> Result<(), Failure> {
         let is_found = |name: &str| {
             chosen.iter().any(|chosen| {
                 chosen.topics.iter().any(|topic| names_topic(name, topic))
@@ -186,7 +186,7 @@ impl Remove {
     }
 }
 
-impl Chosen<'_> {
+impl BrokerSelection<'_> {
     fn lines(&self) -> Vec<String> {
         let broker = self.broker;
         let topics = self

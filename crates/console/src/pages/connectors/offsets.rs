@@ -19,7 +19,7 @@ use crate::pages::{browser, done};
 use crate::problem::{Problem, Result};
 use crate::text::{count, cut, known};
 use crate::view::table::Column::{Action, Long, Number};
-use crate::view::table::{Paged, cells};
+use crate::view::table::{PageOfRows, cells};
 use crate::view::{empty, form, link, live};
 use crate::visit::Visit;
 
@@ -37,7 +37,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     // A sink's offsets sort by topic and partition. A source's have neither, and sort by their JSON.
     all.sort_by_cached_key(|stored| (partition_of(stored), stored["partition"].to_string()));
     let is_stopped = connector.status["connector"]["state"] == "STOPPED";
-    let page = Paged::new(connector.visit, &all);
+    let page = PageOfRows::new(connector.visit, &all);
     let nothing = empty("No offsets", "The connector has not committed any offsets.");
     let table = if connector.is_sink() {
         sink_table(connector, &page, nothing, is_stopped).await
@@ -149,7 +149,7 @@ async fn stored(connector: &Connector<'_>) -> Result<Vec<Value>> {
 
 async fn sink_table(
     connector: &Connector<'_>,
-    page: &Paged<'_, Value>,
+    page: &PageOfRows<'_, Value>,
     nothing: Markup,
     is_stopped: bool,
 ) -> Markup {

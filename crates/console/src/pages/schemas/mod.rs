@@ -24,7 +24,7 @@ use crate::problem::{Problem, Result};
 use crate::text::{self, UNKNOWN};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
-use crate::view::table::Paged;
+use crate::view::table::PageOfRows;
 use crate::view::{Page, empty, form, json, link};
 use crate::visit::Visit;
 
@@ -64,7 +64,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     if visit.fields.get("sort") == "-name" {
         names.reverse();
     }
-    let shown = Paged::new(visit, &names).items;
+    let shown = PageOfRows::new(visit, &names).items;
     let calls: Vec<_> = shown.iter().map(|name| registry.summary(name)).collect();
     let summaries: Vec<_> = stream::iter(calls)
         .buffered(REGISTRY_CALLS_MAX)

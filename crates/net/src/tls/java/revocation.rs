@@ -10,7 +10,7 @@ use x509_cert::der::{self, Tag, Tagged};
 use crate::tls::x509::asn1::{self, malformed};
 use crate::tls::x509::certificate::{Certificate, Extension, date};
 use crate::tls::x509::names::DistinguishedName;
-use crate::tls::x509::signature::Signed;
+use crate::tls::x509::signature::SignedObject;
 
 /// Java's system property. As a setting that is `true`, it demands a list of every authority in a chain.
 pub const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
@@ -28,7 +28,7 @@ pub(crate) struct Revocations {
 }
 
 struct List {
-    signed: Signed,
+    signed: SignedObject,
     issuer: DistinguishedName,
     next_update_s: Option<u64>,
     serials: Vec<Vec<u8>>,
@@ -145,7 +145,7 @@ impl List {
     /// Reads a list. Its signed fields are an optional version, the algorithm, the issuer and `thisUpdate`. Then
     /// `nextUpdate`, the sequence of entries and the extensions may follow.
     fn parse(bytes: &[u8]) -> der::Result<Self> {
-        let (signed, fields) = Signed::parse(bytes)?;
+        let (signed, fields) = SignedObject::parse(bytes)?;
         let has_version = fields
             .first()
             .is_some_and(|first| first.tag() == Tag::Integer);

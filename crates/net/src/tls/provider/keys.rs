@@ -95,7 +95,7 @@ impl SigningKey for Key {
             Pair::Ed25519(_) => &[SignatureScheme::ED25519],
         };
         let scheme = *own.iter().find(|scheme| offered.contains(scheme))?;
-        Some(Box::new(Signing {
+        Some(Box::new(SchemeSigner {
             pair: Arc::clone(&self.0),
             scheme,
         }))
@@ -119,12 +119,12 @@ impl SigningKey for Key {
 }
 
 #[derive(Debug)]
-struct Signing {
+struct SchemeSigner {
     pair: Arc<Pair>,
     scheme: SignatureScheme,
 }
 
-impl Signer for Signing {
+impl Signer for SchemeSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let random = SystemRandom::new();
         let signed = match &*self.pair {

@@ -6,13 +6,13 @@ use x509_cert::der::{self, DateTime, Decode, Encode, Tag, Tagged};
 
 use super::asn1::{self, malformed};
 use super::names::{DistinguishedName, GeneralName};
-use super::signature::{PublicKey, Signed};
+use super::signature::{PublicKey, SignedObject};
 
 /// A certificate whose structure is valid. Nothing else is checked yet.
 #[derive(Debug)]
 pub(crate) struct Certificate {
     pub(crate) der: CertificateDer<'static>,
-    pub(crate) signed: Signed,
+    pub(crate) signed: SignedObject,
     pub(crate) is_version_3: bool,
     pub(crate) serial: Vec<u8>,
     pub(crate) issuer: DistinguishedName,
@@ -44,7 +44,7 @@ const KEY_CERT_SIGN: usize = 5;
 impl Certificate {
     /// Reads a certificate. `fields` are those of its signed part, the `TBSCertificate` of RFC 5280, 4.1.
     pub(crate) fn parse(bytes: &[u8]) -> der::Result<Self> {
-        let (signed, fields) = Signed::parse(bytes)?;
+        let (signed, fields) = SignedObject::parse(bytes)?;
         // The version has the tag `[0]` and counts from 0. Version 1 leaves it out.
         let (version, fields) = match fields.split_first() {
             Some((first, rest)) if asn1::context(*first) == Some(0) => {

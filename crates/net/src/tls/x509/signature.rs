@@ -69,7 +69,7 @@ const SCHEMES: [(SignatureScheme, Algorithm, Option<Curve>); 10] = [
 
 /// A certificate or a revocation list, as far as its signature goes.
 #[derive(Debug)]
-pub(crate) struct Signed {
+pub(crate) struct SignedObject {
     pub(crate) message: Vec<u8>,
     /// The encoded `AlgorithmIdentifier`.
     pub(crate) algorithm: Vec<u8>,
@@ -123,7 +123,7 @@ pub(crate) fn schemes() -> Vec<SignatureScheme> {
     known.map(|(scheme, ..)| *scheme).collect()
 }
 
-impl Signed {
+impl SignedObject {
     /// Also returns the fields that are signed.
     pub(crate) fn parse(bytes: &[u8]) -> der::Result<(Self, Vec<AnyRef<'_>>)> {
         let [body, algorithm, signature] = asn1::sequence(bytes)?[..] else {

@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use klamm_broker::InitialController;
-use klamm_config::load::{Loaded, Note, Options, Origin, Problem, load};
+use klamm_config::load::{LoadedConfig, Note, Options, Origin, Problem, load};
 use klamm_security::InitialUser;
 use klamm_text::properties;
 
 use super::bitnami;
-use super::variables::{Made, Variables, read_secret};
+use super::variables::{DerivedSetting, Variables, read_secret};
 use super::volumes::{self, Mounts};
 use crate::error::{Context, Error};
 use crate::process::keytab;
@@ -55,7 +55,7 @@ pub(super) struct Plan {
     options: Options,
     in_file: BTreeMap<String, String>,
     /// The settings from variables and defaults, each with its origin.
-    made: BTreeMap<String, Made>,
+    made: BTreeMap<String, DerivedSetting>,
 }
 
 impl Plan {
@@ -179,7 +179,7 @@ impl Plan {
         if self.get(name).is_none() {
             self.made.insert(
                 name.to_owned(),
-                Made {
+                DerivedSetting {
                     value: value.to_owned(),
                     origin: origin.to_owned(),
                 },
@@ -196,7 +196,7 @@ impl Plan {
             .to_owned();
         self.made.insert(
             name.to_owned(),
-            Made {
+            DerivedSetting {
                 value: value.to_owned(),
                 origin,
             },
@@ -212,7 +212,7 @@ impl Plan {
     }
 
     /// Checks the settings, and logs what has no effect.
-    pub(super) fn load(&self) -> Result<Loaded, Error> {
+    pub(super) fn load(&self) -> Result<LoadedConfig, Error> {
         self.refuse_zookeeper()?;
 
         // The variables are passed as `--set` flags, before the real ones, since the last counts. `--set` also
@@ -361,7 +361,7 @@ impl Plan {
             };
             self.made.insert(
                 name.to_owned(),
-                Made {
+                DerivedSetting {
                     value,
                     origin: variable.to_owned(),
                 },

@@ -36,7 +36,7 @@ const BITNAMI: &str = "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,br
 
 #[test]
 fn without_variables_a_node_stands_alone_for_the_containers_host() {
-    let Loaded { node, broker, .. } = plan("").load().unwrap();
+    let LoadedConfig { node, broker, .. } = plan("").load().unwrap();
     assert_eq!(
         (
             node.broker_listeners[0].host.as_deref(),
@@ -131,7 +131,7 @@ fn variables_count_over_apaches_mounted_file_and_not_over_bitnamis() {
         let root = tempfile::tempdir().unwrap();
         write(root.path(), path, "num.partitions=5\nlog.dirs=/data\n");
         let plan = plan_in(root.path(), "KAFKA_NUM_PARTITIONS=7").unwrap();
-        let Loaded { node, broker, .. } = plan.load().unwrap();
+        let LoadedConfig { node, broker, .. } = plan.load().unwrap();
         assert_eq!(
             (broker.num_partitions, node.log_dirs),
             (partitions, vec![PathBuf::from("/data")])

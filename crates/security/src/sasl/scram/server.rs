@@ -23,13 +23,13 @@ enum ServerStage {
     /// No message has come yet. `nonce` is the server's part of the nonce.
     Start { nonce: String },
     /// The client has named its user.
-    Challenged(Challenged),
+    Challenged(ChallengeState),
     /// Done or failed.
     Over,
 }
 
 #[derive(Debug)]
-struct Challenged {
+struct ChallengeState {
     identity: Identity,
     credential: Arc<ScramCredential>,
     client_nonce: String,
@@ -87,7 +87,7 @@ impl Server {
         // `bare` is the client's message without its GS2 header.
         let messages = format!("{},{answer}", first.bare);
         let client_nonce = first.nonce.to_owned();
-        self.state = ServerStage::Challenged(Challenged {
+        self.state = ServerStage::Challenged(ChallengeState {
             identity,
             credential,
             client_nonce,
@@ -126,8 +126,8 @@ impl Server {
         Ok((Identity::user(user), credential))
     }
 
-    fn verify(&self, message: &[u8], challenged: Challenged) -> Result<Step, Refusal> {
-        let Challenged {
+    fn verify(&self, message: &[u8], challenged: ChallengeState) -> Result<Step, Refusal> {
+        let ChallengeState {
             identity,
             credential,
             client_nonce,

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use klamm_broker::{FormatOptions, InitialController, InitialControllers};
-use klamm_config::load::{Loaded, Options, load};
+use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_node::{process, random_uuid};
 use klamm_operations::health::address;
 use klamm_text::endpoint::HostPort;
@@ -56,7 +56,7 @@ impl Folder {
         Ok(nodes.collect())
     }
 
-    fn load(&self, id: u16) -> Result<Loaded, Failure> {
+    fn load(&self, id: u16) -> Result<LoadedConfig, Failure> {
         let file = self.file(id);
         let shown = file.display();
         if !file.exists() {
@@ -72,7 +72,7 @@ impl Folder {
     }
 
     /// Formats the nodes that are new. If the cluster exists already, they join it without a vote.
-    fn format(&self, loaded: &[Loaded]) -> Result<(), Failure> {
+    fn format(&self, loaded: &[LoadedConfig]) -> Result<(), Failure> {
         let known = loaded
             .iter()
             .find_map(|loaded| cluster_id(&loaded.node.metadata_log_dir));

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use klamm_config::load::{Options, load};
-use klamm_node::services::Running;
+use klamm_node::services::ServiceHandle;
 use klamm_node::services::console::{LISTENER, OfNode};
 
 use self::folder::{Folder, Node};
@@ -117,7 +117,7 @@ impl Dev {
 
     /// Starts the console in this process, so that it outlives any node. Starts none if a node is
     /// set to run its own.
-    fn start_console(&self, nodes: &[Node]) -> Option<Running> {
+    fn start_console(&self, nodes: &[Node]) -> Option<ServiceHandle> {
         let options = |node: &Node| Options {
             file: Some(node.file.clone()),
             set: self.set.clone(),
