@@ -105,9 +105,11 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
     }
 
     // A topic that no task has reported yet gets a table without figures.
-    let pattern = config["topics.regex"]
-        .as_str()
-        .filter(|_| tables.is_empty());
+    let pattern = if tables.is_empty() {
+        config["topics.regex"].as_str()
+    } else {
+        None
+    };
     let named = config["topics"]
         .as_str()
         .unwrap_or_default()

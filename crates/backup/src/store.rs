@@ -107,9 +107,10 @@ impl Store {
     /// Returns the key of an object that is encrypted.
     fn encryption_of(&self, key: &str) -> Option<Key> {
         let folder = key.split_once('/').map(|(folder, _)| folder);
-        self.encryption
-            .clone()
-            .filter(|_| matches!(folder, Some(format::DATA | format::MANIFESTS)))
+        match folder {
+            Some(format::DATA | format::MANIFESTS) => self.encryption.clone(),
+            _ => None,
+        }
     }
 
     async fn sealed(&self, key: &str, content: PutPayload) -> Result<PutPayload, Error> {

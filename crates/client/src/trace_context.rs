@@ -30,7 +30,10 @@ impl TraceContext {
             let is_hex = field
                 .bytes()
                 .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-            u128::from_str_radix(field, 16).ok().filter(|_| is_hex)
+            if !is_hex {
+                return None;
+            }
+            u128::from_str_radix(field, 16).ok()
         };
         let version = hex(2)?;
         let trace_id = hex(32)?;

@@ -407,7 +407,11 @@ fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Probl
                 error,
             })?;
             // `Note::of` says why Klamm ignores a setting, if it does. An ignored default needs no warning.
-            Ok(Note::of(setting).filter(|_| parsed != setting.default_value()))
+            if parsed == setting.default_value() {
+                Ok(None)
+            } else {
+                Ok(Note::of(setting))
+            }
         }
         Name::OfListener(setting) => {
             setting.parse(value).map_err(|mut error| {

@@ -152,8 +152,11 @@ fn of_listener(layers: &Layers, listener: &str, setting: &'static Setting) -> Va
             setting.name
         ))
     };
-    let of_mechanism =
-        text("oauthbearer.").filter(|_| setting.name.starts_with("sasl.oauthbearer."));
+    let of_mechanism = if setting.name.starts_with("sasl.oauthbearer.") {
+        text("oauthbearer.")
+    } else {
+        None
+    };
     match of_mechanism.or(text("")) {
         Some(text) => setting.parse(text).expect("layers hold valid values only"),
         None => layers.effective(setting),

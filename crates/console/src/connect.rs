@@ -60,7 +60,11 @@ impl Connect {
     }
 
     pub(crate) fn with_authorization(&self, header: Option<String>) -> Self {
-        let header = header.filter(|_| self.url.username().is_empty());
+        let header = if self.url.username().is_empty() {
+            header
+        } else {
+            None
+        };
         let mut caller = header.and_then(|header| HeaderValue::try_from(header).ok());
         if let Some(header) = &mut caller {
             header.set_sensitive(true);

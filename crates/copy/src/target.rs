@@ -118,7 +118,9 @@ impl Target {
         };
 
         let mut losses = Vec::new();
-        if let Some(shortfall) = shortfall.filter(|_| !self.rejected_retention.is_empty()) {
+        if let Some(shortfall) = shortfall
+            && !self.rejected_retention.is_empty()
+        {
             let rejected = self.rejected_retention.join("; ");
             losses.push(format!(
                 "{rejected}; so {name} {shortfall}; choose a value that its cluster accepts with --config"
@@ -226,9 +228,11 @@ impl Target {
             .iter()
             .map(|partition| partition.replicas.len())
             .min();
-        let own_factor = own_factor
-            .filter(|_| is_same_cluster)
-            .map(|factor| factor as i16);
+        let own_factor = if is_same_cluster {
+            own_factor.map(|factor| factor as i16)
+        } else {
+            None
+        };
         let mut topic = NewTopic {
             partitions: Some(self.partition_count),
             replication_factor: args.replication_factor.or(own_factor),

@@ -132,7 +132,10 @@ impl Cluster {
             .map(|_| Port::reserve())
             .collect::<Result<Vec<_>, _>>()?;
         // All nodes get the same settings, so only a single node can take its id from them.
-        let first_id = chosen_id(settings).filter(|_| count == 1).unwrap_or(1);
+        let first_id = match chosen_id(settings) {
+            Some(id) if count == 1 => id,
+            _ => 1,
+        };
         let voters: Vec<_> = (first_id..=i32::MAX)
             .zip(&ports)
             .map(|(id, port)| format!("{id}@{port}"))

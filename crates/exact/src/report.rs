@@ -589,7 +589,11 @@ impl Readings {
                 shared_ms
             }
         });
-        oldest_ms.min().filter(|_| !has_source).or(latest_ms)
+        if has_source {
+            latest_ms
+        } else {
+            oldest_ms.min().or(latest_ms)
+        }
     }
 
     /// `None` if one of the ends is unknown.
@@ -609,11 +613,10 @@ impl Readings {
     fn problem(&self, name: &TopicPartition, has_source: bool) -> Option<String> {
         let failure =
             |answers: &Answers<i64>| answers.get(name)?.as_ref().err().map(ToString::to_string);
-        let recorded = self
-            .recorded
-            .get(name)
-            .and_then(|recorded| recorded.problem.clone())
-            .filter(|_| has_source);
+        let recorded = match self.recorded.get(name) {
+            Some(recorded) if has_source => recorded.problem.clone(),
+            _ => None,
+        };
         failure(&self.copy_ends)
             .or(failure(&self.source_ends))
             .or(recorded)

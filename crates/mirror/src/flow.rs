@@ -137,9 +137,10 @@ impl Flow {
                 .get::<i64>(&format!("{name}.interval.seconds"))?,
         )
         .ok();
-        Ok(seconds
-            .filter(|_| is_enabled)
-            .map(|seconds| Duration::from_secs(seconds).clamp(INTERVAL_MIN, INTERVAL_MAX)))
+        if !is_enabled {
+            return Ok(None);
+        }
+        Ok(seconds.map(|seconds| Duration::from_secs(seconds).clamp(INTERVAL_MIN, INTERVAL_MAX)))
     }
 
     /// Returns a new budget of `klamm.bandwidth.bytes.per.second`.
@@ -167,7 +168,11 @@ impl Flow {
 
         let is_exempt =
             self.policy.is_heartbeats_topic(topic) && self.is_on("heartbeats.replication.enabled");
-        self.topics.refusal(topic).filter(|_| !is_exempt)
+        if is_exempt {
+            None
+        } else {
+            self.topics.refusal(topic)
+        }
     }
 
     /// Returns a boolean setting that the connectors define.

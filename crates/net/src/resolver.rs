@@ -161,7 +161,11 @@ impl Resolver {
             let is_recent = name
                 .answered_at
                 .is_some_and(|at| at.elapsed() < self.limits.remembered);
-            let last = name.trouble.clone().filter(|_| is_recent);
+            let last = if is_recent {
+                name.trouble.clone()
+            } else {
+                None
+            };
             last.or(unanswered
                 .map(|waited| format!("has had no response for {} ms", waited.as_millis())))
         };

@@ -99,9 +99,11 @@ pub fn parse_bytes(text: &str) -> Option<i64> {
 
 /// Parses the value of a quota. A rate of bytes may have a unit.
 pub fn parse_quota(name: &str, value: &str) -> Result<f64, &'static str> {
-    let bytes = parse_bytes(value)
-        .filter(|_| name.ends_with("byte_rate"))
-        .map(|bytes| bytes as f64);
+    let bytes = if name.ends_with("byte_rate") {
+        parse_bytes(value).map(|bytes| bytes as f64)
+    } else {
+        None
+    };
     let number = bytes
         .or(value.parse().ok())
         .filter(|number| number.is_finite() && *number > 0.0);

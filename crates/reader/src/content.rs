@@ -104,7 +104,10 @@ impl<'r> Content<'r> {
         let Self::Bytes(_, reason) = self else {
             return None;
         };
-        reason.as_deref().filter(|_| self.integer().is_none())
+        if self.integer().is_some() {
+            return None;
+        }
+        reason.as_deref()
     }
 
     /// Returns the member `"NAME":…` or `"NAME_base64":…` of a JSON line.

@@ -195,6 +195,6 @@ impl Search {
         self.missing -= self.found.len();
         let first = self.found.front().copied();
         self.found.clear();
-        first.filter(|_| self.missing == 0)
+        if self.missing == 0 { first } else { None }
     }
 }

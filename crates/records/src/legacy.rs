@@ -172,9 +172,10 @@ impl<'a> LegacyBatch<'a> {
     }
 
     pub(crate) fn record(&self, offset: i64, append_time: Option<i64>) -> Record<'a> {
-        let timestamp = append_time
-            .filter(|_| self.magic > 0)
-            .unwrap_or(self.timestamp);
+        let timestamp = match append_time {
+            Some(append_time) if self.magic > 0 => append_time,
+            _ => self.timestamp,
+        };
         Record {
             offset,
             timestamp,

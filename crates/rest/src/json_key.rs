@@ -162,10 +162,11 @@ fn double(number: f64) -> String {
     } else {
         format!("{number:E}")
     };
-    let fraction = shortest
-        .split(['.', 'E'])
-        .nth(1)
-        .filter(|_| shortest.contains('.'));
+    let fraction = if shortest.contains('.') {
+        shortest.split(['.', 'E']).nth(1)
+    } else {
+        None
+    };
     let places = fraction.map_or(1, str::len);
 
     // Of two texts with that many digits Java takes the nearer one, and at a tie the even one. Rust's shortest form

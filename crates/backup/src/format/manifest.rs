@@ -238,9 +238,11 @@ impl Manifest {
             .iter()
             .filter(|gap| gap.number > since)
             .map(|gap| gap.text.clone());
-        let torn = self
-            .torn_transactions()
-            .filter(|_| !self.allows_torn_transactions());
+        let torn = if self.allows_torn_transactions() {
+            None
+        } else {
+            self.torn_transactions()
+        };
 
         self.problems
             .iter()

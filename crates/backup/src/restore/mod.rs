@@ -216,10 +216,13 @@ impl Restore {
                 let is_own = states
                     .get(SCHEMAS_TOPIC)
                     .is_some_and(MirrorState::is_being_restored);
-                let topic = present
-                    .get(SCHEMAS_TOPIC)
-                    .filter(|_| !is_own)
-                    .map(|topic| cluster::partitions_of(topic));
+                let topic = if is_own {
+                    None
+                } else {
+                    present
+                        .get(SCHEMAS_TOPIC)
+                        .map(|topic| cluster::partitions_of(topic))
+                };
                 // Schemas are imported before the first topic is created, so later runs find them in place.
                 let is_first_restore = !states
                     .values()

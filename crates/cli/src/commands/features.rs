@@ -179,9 +179,11 @@ impl Change {
                     "the cluster has no feature {name}; klamm features lists them"
                 )));
             }
-            let release = MetadataVersion::from_name(text)
-                .ok()
-                .filter(|_| name == MetadataVersion::FEATURE_NAME);
+            let release = if name == MetadataVersion::FEATURE_NAME {
+                MetadataVersion::from_name(text).ok()
+            } else {
+                None
+            };
             let level = text.parse().ok().or(release.map(MetadataVersion::level));
             levels.insert(
                 name.clone(),

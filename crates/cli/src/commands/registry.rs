@@ -186,9 +186,11 @@ impl RegistryAddress {
             .iter()
             .rfind(|(name, _)| name == Service::Registry.setting());
         let own_url = own_url.map(|(_, url)| url.trim());
-        let of_variable = Service::Registry
-            .of_variable(&cluster)
-            .filter(|_| own_url.is_some());
+        let of_variable = if own_url.is_some() {
+            Service::Registry.of_variable(&cluster)
+        } else {
+            None
+        };
         let url = flag.or(of_variable.as_deref()).or(own_url);
 
         let mut address = match Service::Registry.named(url, &cluster)? {

@@ -125,7 +125,10 @@ impl Service {
 
     /// Returns the address in its variable, unless a profile or the caller names the cluster.
     pub(crate) fn of_variable(self, connection: &Connection) -> Option<String> {
-        variable(self.variable()).filter(|_| matches!(connection.source(), Source::Environment))
+        match connection.source() {
+            Source::Environment => variable(self.variable()),
+            _ => None,
+        }
     }
 
     /// Whether the brokers are the default ones, and nothing speaks against the default address. `klamm dev --port`

@@ -358,9 +358,11 @@ async fn alter_quotas(
         }
     }
 
-    let user = entities[0]
-        .named()
-        .filter(|_| entities.len() == 1 && entities[0].kind == "user");
+    let user = if entities[0].kind == "user" && entities.len() == 1 {
+        entities[0].named()
+    } else {
+        None
+    };
     for (mechanism, credential) in credentials {
         let user = user.ok_or_else(|| {
             Failure::new("a SCRAM credential belongs to one user; give --user NAME")

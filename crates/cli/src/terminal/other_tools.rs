@@ -95,9 +95,9 @@ fn equivalent(error: &clap::Error, words: &[String]) -> Option<&'static str> {
     let mode = words
         .iter()
         .find(|word| ["-C", "-P", "-L", "-Q", "-G"].contains(&word.as_str()));
-    let unknown = match mode.filter(|_| first.starts_with('-')) {
-        Some(mode) => mode.clone(),
-        None => error.get(ContextKind::InvalidArg)?.to_string(),
+    let unknown = match mode {
+        Some(mode) if first.starts_with('-') => mode.clone(),
+        _ => error.get(ContextKind::InvalidArg)?.to_string(),
     };
     let mut options = OPTIONS.iter();
     let found = options.find(|(command, theirs, _)| {

@@ -40,7 +40,7 @@ pub(crate) fn recent_time(text: &str) -> Result<i64, String> {
 /// Parses the time of a `WHERE`, in which a plain number is an offset. `None` if the text is no time.
 pub(crate) fn time_unless_number(text: &str) -> Option<i64> {
     let is_number = text.parse::<i64>().is_ok();
-    time(text).ok().filter(|_| !is_number)
+    if is_number { None } else { time(text).ok() }
 }
 
 /// Parses `BYTES`, which are above 0.

@@ -88,7 +88,7 @@ impl ConfigResource {
     /// Returns the broker that requests about this resource must go to; `None` if any will do.
     fn broker_id(&self) -> Option<i32> {
         let own = matches!(self.kind, ResourceType::Broker | ResourceType::BrokerLogger);
-        self.name.parse().ok().filter(|_| own)
+        if own { self.name.parse().ok() } else { None }
     }
 }
 

@@ -431,12 +431,16 @@ fn description(group: DescribedGroup<'_>, coordinator: i32) -> GroupDescription 
 
 fn member(member: DescribedGroupMember<'_>, is_consumer: bool) -> GroupMember {
     // Metadata that cannot be decoded belongs to another program, and is no error.
-    let subscribed = subscription::decode_subscription(&member.member_metadata)
-        .ok()
-        .filter(|_| is_consumer);
-    let assigned = subscription::decode_assignment(&member.member_assignment)
-        .ok()
-        .filter(|_| is_consumer);
+    let subscribed = if is_consumer {
+        subscription::decode_subscription(&member.member_metadata).ok()
+    } else {
+        None
+    };
+    let assigned = if is_consumer {
+        subscription::decode_assignment(&member.member_assignment).ok()
+    } else {
+        None
+    };
     GroupMember {
         id: member.member_id.into_owned(),
         instance_id: super::owned(member.group_instance_id),

@@ -51,9 +51,10 @@ erased!(
             let (mut known, bootstrap) = self.candidates(start);
             // A cluster's only broker cannot be avoided. With no known broker, the bootstrap addresses are the choice.
             let has_choice = known.len() != 1;
-            let doubted = doubted
-                .filter(|_| has_choice)
-                .and_then(|id| self.name_of(id).ok());
+            let doubted = match doubted {
+                Some(id) if has_choice => self.name_of(id).ok(),
+                _ => None,
+            };
 
             let mut open = self.open_connections(&known);
             open.retain(|connection| Some(connection.broker()) != doubted.as_ref());

@@ -151,7 +151,11 @@ fn set_in<C>(
     let is_of_other_client = [ProducerConfig::names(), ConsumerConfig::names()]
         .concat()
         .contains(&kafka_name);
-    let nearest = nearest(name, rows().map(|row| row.name)).filter(|_| !is_of_other_client);
+    let nearest = if is_of_other_client {
+        None
+    } else {
+        nearest(name, rows().map(|row| row.name))
+    };
     Err(ConfigError::Unknown {
         name: name.to_owned(),
         nearest,

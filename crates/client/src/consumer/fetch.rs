@@ -130,10 +130,11 @@ fn request(
         partitions,
     };
 
-    let rack = config
-        .client
-        .rack()
-        .filter(|_| options.names_rack && version >= FIRST_VERSION_WITH_RACKS);
+    let rack = if options.names_rack && version >= FIRST_VERSION_WITH_RACKS {
+        config.client.rack()
+    } else {
+        None
+    };
     FetchRequest {
         max_wait_ms: options.max_wait_ms,
         rack_id: rack.unwrap_or_default().to_owned().into(),
@@ -188,9 +189,11 @@ pub(super) fn read(
     for topic in decoded.responses {
         // An answer by id has an empty name. If the metadata has lost that id meanwhile, the name stays empty and
         // matches nothing that was asked for.
-        let by_id = metadata
-            .topic_name(topic.topic_id)
-            .filter(|_| topic.topic.is_empty());
+        let by_id = if topic.topic.is_empty() {
+            metadata.topic_name(topic.topic_id)
+        } else {
+            None
+        };
         let name: Arc<str> = by_id.cloned().unwrap_or_else(|| Arc::from(&*topic.topic));
         for partition in topic.partitions {
             let key = TopicPartition {

@@ -438,9 +438,10 @@ pub(crate) async fn commit(
 
     // Most refusals concern the whole group and come with every partition.
     let all_refused = codes.iter().all(|(_, code)| code.is_error());
-    let code = first_refusal(&codes)
-        .filter(|_| all_refused)
-        .map_or(ErrorCode::NONE, |(_, code)| *code);
+    let code = match first_refusal(&codes) {
+        Some((_, code)) if all_refused => *code,
+        _ => ErrorCode::NONE,
+    };
     // The coordinator stays cached, unless the code says that it may have moved.
     coordinator.answered(code);
     // Callers retry an `Err`. All other refusals are returned for each partition.

@@ -154,7 +154,11 @@ impl Feed {
     pub(super) fn report_stall(&mut self, limit: Duration) {
         let partition = self.turn.partition();
         let is_reading = self.turn.phase() == Phase::Reading;
-        let oldest = self.turn.read(Window::oldest).filter(|_| is_reading);
+        let oldest = if is_reading {
+            self.turn.read(Window::oldest)
+        } else {
+            None
+        };
         if !self.has_told_of_metadata && self.turn.read(Window::is_metadata_full) {
             self.has_told_of_metadata = true;
             tracing::info!(%partition, oldest, "consumption is paused until records are acknowledged, because the \

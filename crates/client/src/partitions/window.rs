@@ -331,7 +331,11 @@ impl Window {
 
 impl Work {
     fn of(record: ConsumerRecord, order: Order) -> Self {
-        let key = record.key().filter(|_| order == Order::Key).map(Key::from);
+        let key = if order == Order::Key {
+            record.key().map(Key::from)
+        } else {
+            None
+        };
         let key_bytes = key.as_ref().map_or(0, |key| key.len());
         let ticket = Ticket {
             offset: record.offset(),

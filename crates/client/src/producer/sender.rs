@@ -667,9 +667,11 @@ async fn answers(
     let response = response.decode::<ProduceRequest<'_>>()?;
     let mut answers = HashMap::new();
     for topic in response.responses {
-        let by_id = metadata
-            .topic_name(topic.topic_id)
-            .filter(|_| topic.name.is_empty());
+        let by_id = if topic.name.is_empty() {
+            metadata.topic_name(topic.topic_id)
+        } else {
+            None
+        };
         let name = by_id.cloned().unwrap_or_else(|| Arc::from(&*topic.name));
         for partition in topic.partition_responses {
             answers.insert(

@@ -504,7 +504,10 @@ impl ProducerShared {
             .store(level >= ADDS_PARTITIONS_SINCE, Ordering::Relaxed);
 
         let goes_on = any.version_of(ApiKey::InitProducerId)? >= INIT_PRODUCER_ID_GOES_ON_SINCE;
-        let current = current.filter(|_| goes_on).unwrap_or(NO_IDENTITY);
+        let current = match current {
+            Some(identity) if goes_on => identity,
+            _ => NO_IDENTITY,
+        };
         let request = InitProducerIdRequest {
             transactional_id: Some(transactions.id().into()),
             transaction_timeout_ms: transactions.timeout_ms,

@@ -85,7 +85,11 @@ impl User {
             .security
             .held_token()
             .map(|token| format!("Bearer {}", token.get()));
-        token.or_else(|| self.basic.clone().filter(|_| passes_password))
+        if passes_password {
+            token.or_else(|| self.basic.clone())
+        } else {
+            token
+        }
     }
 
     /// Notes a visit, and starts sampling unless it runs.

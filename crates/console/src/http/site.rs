@@ -53,11 +53,10 @@ impl Site {
             // share their sessions must agree on the name, so they take the public port.
             let shares_sessions =
                 matches!(&config.access, Access::OpenId(openid) if openid.session_secret.is_some());
-            let port = public
-                .as_ref()
-                .and_then(Url::port_or_known_default)
-                .filter(|_| shares_sessions)
-                .unwrap_or(port);
+            let port = match public.as_ref().and_then(Url::port_or_known_default) {
+                Some(public_port) if shares_sessions => public_port,
+                _ => port,
+            };
             let cookie = name.map_or(format!("klamm-{port}"), |name| {
                 format!("klamm-{port}-{name}")
             });

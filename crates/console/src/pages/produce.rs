@@ -61,7 +61,11 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
     let example = |template: &Option<Template>| template.as_ref()?.example.clone();
     let key_hint =
         example(&key_template).map_or("None".to_owned(), |key| format!("None, or {key}"));
-    let value_example = example(&value_template).filter(|_| !fields.contains("value"));
+    let value_example = if fields.contains("value") {
+        None
+    } else {
+        example(&value_template)
+    };
     // A text area takes its content from fields, so the example gets its own. `:#` indents the JSON.
     let with_example = value_example.map(|value| Fields::of(&[("value", &format!("{value:#}"))]));
 

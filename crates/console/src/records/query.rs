@@ -210,7 +210,11 @@ impl Query {
     pub(super) fn doubts(&self) -> Vec<String> {
         let unknown_fields = self.census.iter().flat_map(Census::findings);
         let may_be_misread = self.filter.is_none() || self.has_opaque_records;
-        let doubt = self.doubt.clone().filter(|_| may_be_misread);
+        let doubt = if may_be_misread {
+            self.doubt.clone()
+        } else {
+            None
+        };
         unknown_fields.chain(doubt).collect()
     }
 

@@ -157,7 +157,7 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
         .flat_map(|(_, sections)| *sections)
         .find(|(segment, ..)| *segment == current);
     let is_below = visit.path.len() > 1 || list.is_some();
-    let parent = section.filter(|_| is_below);
+    let parent = if is_below { section } else { None };
 
     let done = CONFIRMATIONS
         .iter()

@@ -32,9 +32,11 @@ fn machine_readable(time_ms: i64) -> Option<String> {
 }
 
 fn formatted(time_ms: i64, format: &str) -> String {
-    let time = Timestamp::from_millisecond(time_ms)
-        .ok()
-        .filter(|_| time_ms >= 0);
+    let time = if time_ms >= 0 {
+        Timestamp::from_millisecond(time_ms).ok()
+    } else {
+        None
+    };
     known(time, |time| time.strftime(format).to_string())
 }
 

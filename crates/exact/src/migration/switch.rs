@@ -87,10 +87,14 @@ impl<'m> Switch<'m> {
                     .find(|finding| finding.check == check)
                     .map(|finding| finding.what.clone())
             };
-            if let Some(what) = finding("share-groups").filter(|_| !options.allows_duplicates) {
+            if let Some(what) = finding("share-groups")
+                && !options.allows_duplicates
+            {
                 return Err(Error::RepeatedRecords(what));
             }
-            if let Some(what) = finding("hidden-topics").filter(|_| !options.allows_data_loss) {
+            if let Some(what) = finding("hidden-topics")
+                && !options.allows_data_loss
+            {
                 return Err(Error::TopicsLeftBehind(what));
             }
 

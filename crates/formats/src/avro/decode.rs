@@ -235,7 +235,11 @@ impl<'a, 'l> Decoder<'a, 'l> {
             let target = field_index(read_fields, written_fields, index)
                 .filter(|target| entries[*target].is_none());
             let own = target.map(|target| &read_fields[target]);
-            let reader = own.filter(|_| is_resolved).map(|own| read.to(own.of));
+            let reader = if is_resolved {
+                own.map(|own| read.to(own.of))
+            } else {
+                None
+            };
             let entry = Some(Entry {
                 name: own.map(|own| own.name.as_str()),
                 written_name: Some(self.counted(&field.name)?),

@@ -126,7 +126,11 @@ impl<'a> Printer<'a> {
                 self.avro.types[field.of].kind,
                 Kind::Primitive("float" | "double")
             );
-            let fraction = default.as_f64().filter(|_| self.normalizes && is_fraction);
+            let fraction = if self.normalizes && is_fraction {
+                default.as_f64()
+            } else {
+                None
+            };
             json["default"] = fraction.map_or_else(|| default.clone(), Value::from);
         }
 

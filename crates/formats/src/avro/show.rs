@@ -128,8 +128,10 @@ impl Shower {
     }
 
     fn leaf<'a>(&mut self, node: &Node<'a>, form: Form) -> Given<'a> {
-        let logical =
-            Logical::of(node.of()).filter(|_| matches!(form, Form::ForPeople | Form::Logical));
+        let logical = match form {
+            Form::ForPeople | Form::Logical => Logical::of(node.of()),
+            _ => None,
+        };
         if let Some(meaning) = logical.and_then(|logical| node.content.meaning(logical)) {
             self.allowance
                 .spend(meaning.as_str().map_or(3 * VALUE_BYTES, str::len));

@@ -218,11 +218,10 @@ impl Requester {
             .or_insert(HeaderValue::from_static("*/*"));
 
         // For https the proxy's login goes into the request for the tunnel, so that the server never sees it.
-        let proxy = self
-            .proxies
-            .as_ref()
-            .filter(|_| url.scheme() == "http")
-            .and_then(|all| proxy_for(all, &uri));
+        let proxy = match self.proxies.as_ref() {
+            Some(all) if url.scheme() == "http" => proxy_for(all, &uri),
+            _ => None,
+        };
         if let Some(login) = proxy.as_ref().and_then(|proxy| proxy.basic_auth()) {
             headers.insert(PROXY_AUTHORIZATION, login.clone());
         }
@@ -252,10 +251,11 @@ impl Requester {
         }
 
         // The location may be relative. A redirect with an invalid one is returned without a target.
-        let location = head
-            .headers
-            .get(LOCATION)
-            .filter(|_| head.status.is_redirection());
+        let location = if head.status.is_redirection() {
+            head.headers.get(LOCATION)
+        } else {
+            None
+        };
         let moved_to = location.and_then(|location| url.join(location.to_str().ok()?).ok());
         Ok(Answer {
             url,

@@ -205,7 +205,11 @@ fn first_to_expire<'c>(own: &'c Certificate, store: &[&'c Certificate]) -> &'c C
         let is_self_signed = issued.issuer == issued.subject;
         let issuers = store.iter().filter(|other| other.subject == issued.issuer);
         let newest = issuers.max_by_key(|issuer| issuer.expires_s);
-        newest.copied().filter(|_| !is_self_signed)
+        if is_self_signed {
+            None
+        } else {
+            newest.copied()
+        }
     };
     // Authorities that have signed each other would make the path endless.
     let path = std::iter::successors(Some(own), issuer_of).take(store.len());

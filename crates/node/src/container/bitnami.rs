@@ -198,10 +198,11 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
             continue;
         }
 
-        let named = plan
-            .variables
-            .get("KAFKA_TLS_TRUSTSTORE_FILE")
-            .filter(|_| file.starts_with("trust"));
+        let named = if file.starts_with("trust") {
+            plan.variables.get("KAFKA_TLS_TRUSTSTORE_FILE")
+        } else {
+            None
+        };
         let path = named
             .map(PathBuf::from)
             .or_else(|| mounted(plan, &format!("certs/kafka.{file}")));

@@ -250,9 +250,11 @@ fn access(layers: &Layers, listener: &Listener, openid: Option<&OpenId>) -> Opti
             let mut mechanisms = setting("sasl.enabled.mechanisms")?.split(',');
             let takes_tokens =
                 mechanisms.any(|mechanism| mechanism.trim().eq_ignore_ascii_case("OAUTHBEARER"));
-            openid
-                .filter(|_| takes_tokens)
-                .map(|openid| Access::OpenId(Box::new(openid.clone())))
+            if takes_tokens {
+                openid.map(|openid| Access::OpenId(Box::new(openid.clone())))
+            } else {
+                None
+            }
         }
         _ => Some(password_mechanisms(setting("sasl.enabled.mechanisms")?))
             .filter(|mechanisms| !mechanisms.is_empty())

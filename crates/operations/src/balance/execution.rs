@@ -331,7 +331,11 @@ fn next_wave(
             .is_none_or(|first| is_repair(first) == is_repair(step));
         // The leader sends only if a new broker gets a replica, and not for a copy between log directories.
         // It is charged one copy even if the step adds several replicas, so such a wave can take longer.
-        let source = partition.leader.filter(|_| step.adding().next().is_some());
+        let source = if step.adding().next().is_some() {
+            partition.leader
+        } else {
+            None
+        };
         let parties = || {
             step.copiers()
                 .map(|id| (id, true))

@@ -370,7 +370,10 @@ fn step(
         bytes: item.bytes,
         traffic: item.traffic,
         // If later moves have brought all replicas back, only the leader changes, whatever the reason was.
-        reason: item.reason.filter(|_| !is_home).unwrap_or(Reason::Leader),
+        reason: match item.reason {
+            Some(reason) if !is_home => reason,
+            _ => Reason::Leader,
+        },
     })
 }
 

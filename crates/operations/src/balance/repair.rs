@@ -129,9 +129,11 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
         };
 
         // A copy within the broker spares the network, but needs a replica that keeps up.
-        let beside = model
-            .disk_for(host, found, ceiling)
-            .filter(|_| found.seats[position].is_in_sync);
+        let beside = if found.seats[position].is_in_sync {
+            model.disk_for(host, found, ceiling)
+        } else {
+            None
+        };
         let target = beside.map(|disk| (host, disk)).or_else(|| {
             best_target(model, found, position, ceiling, |to| {
                 model.keeps_racks(found, host, to)

@@ -60,7 +60,9 @@ impl Definitions {
     pub fn read_completely(cluster: Cluster<'_>, mut like: Self) -> Operation<'_, Self> {
         Box::pin(async move {
             let mut unread = None;
-            if let Some(schemas) = like.schemas.as_mut().filter(|_| cluster.registry.is_some()) {
+            if let Some(schemas) = like.schemas.as_mut()
+                && cluster.registry.is_some()
+            {
                 match configured_subjects(cluster.admin).await? {
                     Some(names) => schemas
                         .subjects

@@ -38,7 +38,10 @@ impl GroupLag {
 
     /// Returns the age of the oldest record that is left, once [`GroupLag::measure_times`] has found it.
     pub fn behind_ms(&self) -> Option<i64> {
-        behind_ms(&self.positions).filter(|_| self.error.is_none())
+        if self.error.is_some() {
+            return None;
+        }
+        behind_ms(&self.positions)
     }
 
     /// Returns the lag of each of these groups in records.

@@ -237,10 +237,11 @@ impl Inventory {
         self.is_on_kraft = features
             .finalized
             .contains_key(MetadataVersion::FEATURE_NAME);
-        let newest = features
-            .supported
-            .get(MetadataVersion::FEATURE_NAME)
-            .filter(|_| self.is_on_kraft);
+        let newest = if self.is_on_kraft {
+            features.supported.get(MetadataVersion::FEATURE_NAME)
+        } else {
+            None
+        };
         let release_of =
             |version: MetadataVersion| version.to_string().split('-').next().map(str::to_owned);
         let release =

@@ -17,9 +17,11 @@ impl Client {
     pub fn with_authorization(&self, header: &str) -> Self {
         let has_credentials =
             self.login.is_some() || self.nodes.iter().any(|url| !url.username().is_empty());
-        let mut caller = HeaderValue::try_from(header)
-            .ok()
-            .filter(|_| !has_credentials);
+        let mut caller = if has_credentials {
+            None
+        } else {
+            HeaderValue::try_from(header).ok()
+        };
         if let Some(header) = &mut caller {
             header.set_sensitive(true);
         }

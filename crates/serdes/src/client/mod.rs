@@ -324,7 +324,11 @@ impl Client {
             return local::call(local, method, &url, body).await;
         }
 
-        let login = self.login.clone().filter(|_| url.username().is_empty());
+        let login = if url.username().is_empty() {
+            self.login.clone()
+        } else {
+            None
+        };
         let mut request = Request::new(method.clone(), url);
         request
             .headers

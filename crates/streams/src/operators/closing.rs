@@ -53,7 +53,11 @@ impl<T> CloseProgress<T> {
         timestamp: i64,
         store: &StoreSlot,
     ) -> i64 {
-        let stored = store.latest_time().filter(|_| store.spec.emits_closed);
+        let stored = if store.spec.emits_closed {
+            store.latest_time()
+        } else {
+            None
+        };
         self.observed = self.observed.max(timestamp).max(stored.unwrap_or(NO_TIME));
         context.closing_time(self.observed)
     }

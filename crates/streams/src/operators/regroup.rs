@@ -244,7 +244,11 @@ where
             flow.timestamp.max(*timestamp)
         });
         let before = stored.map(|(aggregate, _)| aggregate);
-        let sent_old = before.clone().filter(|_| self.sends_old.is_on());
+        let sent_old = if self.sends_old.is_on() {
+            before.clone()
+        } else {
+            None
+        };
 
         let rest = match (before, flow.old::<V>()) {
             (Some(aggregate), Some(old)) => (self.remove)(key, old, aggregate)?,

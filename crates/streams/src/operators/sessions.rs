@@ -91,7 +91,7 @@ impl<K: 'static, A: 'static> Rows<K, A> {
         windowed: &Windowed<K>,
         (new, old): (Option<&A>, Option<&A>),
     ) -> ProcessResult {
-        let old = old.filter(|_| self.sends_old);
+        let old = if self.sends_old { old } else { None };
         let flow = flow.with_key(Some(windowed)).with_change(new, old);
         context.forward(flow.at(windowed.window.end).latest(/* is_latest */ true))
     }
@@ -214,7 +214,11 @@ where
             }
         }
 
-        let overwritten = sessions.first().filter(|_| merged == own);
+        let overwritten = if merged == own {
+            sessions.first()
+        } else {
+            None
+        };
         let old = overwritten.map(|(_, value)| value);
         let new = self.fold.fold(key, flow.value(), aggregate)?;
         rows.put(context, &key_bytes, merged, new.as_ref())?;

@@ -82,7 +82,7 @@ where
         } else {
             time
         };
-        let sent_old = old.clone().filter(|_| self.sends_old);
+        let sent_old = if self.sends_old { old.clone() } else { None };
         let new = self.fold.fold(self.key, self.flow.value(), old)?;
 
         self.output.rows.put(

@@ -427,7 +427,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         } else {
             to >= time
         };
-        let slot = open.waiting.as_ref().filter(|_| is_open);
+        let slot = if is_open { open.waiting.as_ref() } else { None };
         let (Some(slot), Some(value)) = (slot, flow.value::<T>()) else {
             return self.forward_joined(context, flow, flow.key(), (flow.value(), None));
         };

@@ -158,7 +158,7 @@ impl<K: 'static, V: 'static> TableOutput<K, V> {
         if valid_to == NOT_PUT || self.store.slot.holds_back() {
             return Ok(());
         }
-        let old = old.filter(|_| self.sends_old);
+        let old = if self.sends_old { old } else { None };
         context.forward(
             flow.with_change(new, old)
                 .latest(valid_to == VALID_TO_UNDEFINED),
@@ -176,10 +176,10 @@ impl<K: 'static, V: 'static> FlushListener for TableOutput<K, V> {
     ) -> ProcessResult {
         let key = self.store.decode_key(key)?;
         let new = new.map(|row| self.store.decode(row)).transpose()?;
-        let old = old
-            .filter(|_| self.sends_old)
-            .map(|row| self.store.decode(row))
-            .transpose()?;
+        let old = match old {
+            Some(row) if self.sends_old => Some(self.store.decode(row)?),
+            _ => None,
+        };
 
         let timestamp = new
             .as_ref()

@@ -129,7 +129,7 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
             key: key.clone(),
             window,
         };
-        let old = old.filter(|_| self.sends_old);
+        let old = if self.sends_old { old } else { None };
         context.forward(
             flow.with_key(Some(&windowed))
                 .with_change(new, old)
@@ -167,10 +167,10 @@ impl<K: 'static, A: 'static> FlushListener for WindowOutput<K, A> {
 
         let windowed = self.rows.windowed(key, start)?;
         let new = new.map(|row| self.rows.decode(row)).transpose()?;
-        let old = old
-            .filter(|_| self.sends_old)
-            .map(|row| self.rows.decode(row))
-            .transpose()?;
+        let old = match old {
+            Some(row) if self.sends_old => Some(self.rows.decode(row)?),
+            _ => None,
+        };
 
         let timestamp = new
             .as_ref()

@@ -102,7 +102,11 @@ where
             Some((old, timestamp)) => (Some(old), timestamp.max(flow.timestamp)),
             None => (self.fold.start(), flow.timestamp),
         };
-        let sent_old = old.clone().filter(|_| self.sends_old.is_on());
+        let sent_old = if self.sends_old.is_on() {
+            old.clone()
+        } else {
+            None
+        };
         let new = self.fold.fold(key, flow.value(), old)?;
 
         output

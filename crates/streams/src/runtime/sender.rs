@@ -324,7 +324,7 @@ fn refused(
     if error.is_recoverable() {
         return Err(error);
     }
-    let cause = cause.filter(|_| !error.denies_access());
+    let cause = if error.denies_access() { None } else { cause };
     let error = format!("cannot send a record to {topic}: {error}").into();
     match cause {
         Some(cause) => Ok(task.production_failed(*cause, error)?),

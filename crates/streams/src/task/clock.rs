@@ -183,7 +183,7 @@ impl TaskGraph {
             WindowClosing::Eager => self.nodes[node].is_behind_repartition,
             WindowClosing::Java => false,
         };
-        let clock = self.clock(node).filter(|_| waits);
+        let clock = if waits { self.clock(node) } else { None };
         clock.map_or(i64::MAX, |clock| {
             self.closing_lane(clock).time().max(clock.closed.get())
         })
@@ -396,7 +396,11 @@ impl TaskGraph {
     /// Continues from the notes of one input, so that closed windows stay closed. Only Java's mode
     /// reopens the windows that it has closed itself.
     pub(super) fn resume_clocks(&mut self, notes: &Notes) {
-        let inherited = notes.input.filter(|_| notes.operators.is_none());
+        let inherited = if notes.operators.is_none() {
+            notes.input
+        } else {
+            None
+        };
         let timing = &mut self.timing;
         *timing.is_backdated.get_mut() |= notes.backdated;
         timing.inherits_eager |=

@@ -243,7 +243,9 @@ impl TopologyTestDriver {
 
     fn partition_of(&self, record: &RawRecord, chosen: Option<i32>) -> Result<i32, TaskError> {
         // A single partition also takes the records of a partitioner that assumes more.
-        if let Some(chosen) = chosen.filter(|_| self.partitions > 1) {
+        if let Some(chosen) = chosen
+            && self.partitions > 1
+        {
             return self.check_partition(chosen).map(|()| chosen);
         }
         let key = record.key.as_deref();

@@ -151,7 +151,11 @@ impl Restore {
         let mut names = Vec::new();
         for topic in &self.topic {
             // In a pattern, `=` is a part of the regular expression.
-            let renamed = topic.split_once('=').filter(|_| !topic.starts_with('^'));
+            let renamed = if topic.starts_with('^') {
+                None
+            } else {
+                topic.split_once('=')
+            };
             if let Some((old, new)) = renamed {
                 options.renames.insert(old.to_owned(), new.to_owned());
             }

@@ -109,7 +109,11 @@ impl Api {
         question::concerns("Connect worker", &address.shown());
 
         // The variable's token was issued for the variable's worker, and not for a profile's.
-        let of_variable = variable("KLAMM_CONNECT_TOKEN").filter(|_| !cluster.ignores_variables());
+        let of_variable = if cluster.ignores_variables() {
+            None
+        } else {
+            variable("KLAMM_CONNECT_TOKEN")
+        };
         let token = self.token.clone().or(address.token()).or(of_variable);
         let cluster_security = address.cluster_security.clone();
         let url = match token {

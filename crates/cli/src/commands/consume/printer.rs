@@ -129,7 +129,11 @@ impl Printer {
             self.progress.clear();
             selection.name_unknown_fields();
         }
-        self.awaited.filter(|_| !self.is_line_open)
+        if self.is_line_open {
+            None
+        } else {
+            self.awaited
+        }
     }
 
     /// Flushes the output. Call it before waiting for more records, so that those already read are

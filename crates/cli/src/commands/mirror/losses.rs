@@ -23,7 +23,11 @@ pub(super) fn lost(report: &Report) -> Option<u64> {
         .topics
         .iter()
         .map(|topic| topic.lag_records.map(i64::unsigned_abs));
-    lags.sum::<Option<u64>>().filter(|_| is_read)
+    if is_read {
+        lags.sum::<Option<u64>>()
+    } else {
+        None
+    }
 }
 
 pub(super) fn render(report: &Report, tense: Tense) -> String {

@@ -64,7 +64,11 @@ impl Describe {
         let mut output = Output::stdout();
         let all = || described.iter().map(|(queue, jobs)| (*queue, jobs));
         // A queue that the user has named is shown as one JSON object, or with the offsets of its unfinished jobs.
-        let only = all().next().filter(|_| self.name.is_some());
+        let only = if self.name.is_some() {
+            all().next()
+        } else {
+            None
+        };
         match only {
             Some(queue) if self.json => output.json(&as_json(queue))?,
             None if self.json => output.json(&all().map(as_json).collect())?,

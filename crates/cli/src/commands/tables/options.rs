@@ -350,10 +350,10 @@ fn text_column(settings: &Settings, part: &str) -> Option<String> {
 
 /// The sink uses `key.column` only for upserts. `_kafka_key` is its default, and the column of `--with key`.
 fn key_column<'a>(settings: &'a Settings, mode: &str) -> &'a str {
-    settings
-        .get("key.column")
-        .filter(|_| mode == "upsert")
-        .map_or("_kafka_key", String::as_str)
+    match settings.get("key.column") {
+        Some(column) if mode == "upsert" => column.as_str(),
+        _ => "_kafka_key",
+    }
 }
 
 /// Puts a string column at the front of `columns`, unless that has the name already.

@@ -48,10 +48,11 @@ async fn places(flags: &Flags, admin: &Admin) -> Result<Places, Failure> {
             ));
             continue;
         };
-        let rack = broker
-            .rack
-            .clone()
-            .filter(|_| !flags.has("disable-rack-aware"));
+        let rack = if flags.has("disable-rack-aware") {
+            None
+        } else {
+            broker.rack.clone()
+        };
         if places.insert(id, Place::new(rack, true)).is_some() {
             return Err(Failure::new(format!("--broker-list names {id} twice")));
         }

@@ -65,9 +65,8 @@ impl GroupMember {
     /// of the classic protocol, which is expected back.
     pub(crate) fn leaving_id(&self) -> Option<&str> {
         match self {
-            Self::Classic(member) => member
-                .member_id()
-                .filter(|_| member.instance_id().is_none()),
+            Self::Classic(member) if member.instance_id().is_some() => None,
+            Self::Classic(member) => member.member_id(),
             Self::Consumer(member) => member
                 .identity()
                 .map(|identity| identity.member_id.as_str()),

@@ -186,9 +186,11 @@ impl Subject<'_> {
             .strip_prefix(":.")
             .and_then(|rest| Some(&self.name[..rest.find(':')? + 3]));
         let rows = schema.references.iter().map(|reference| {
-            let context = context
-                .filter(|_| !reference.subject.starts_with(":."))
-                .unwrap_or_default();
+            let context = if reference.subject.starts_with(":.") {
+                ""
+            } else {
+                context.unwrap_or_default()
+            };
             cells![
                 html! { code { (reference.name) } },
                 version_link(

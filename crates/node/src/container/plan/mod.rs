@@ -144,7 +144,11 @@ impl Plan {
     pub(super) fn jaas_file(&self) -> Option<PathBuf> {
         let is_named = std::env::var("KAFKA_OPTS")
             .is_ok_and(|options| options.contains(bitnami::JAAS_PROPERTY));
-        bitnami::mounted(self, bitnami::JAAS_FILE).filter(|_| !is_named)
+        if is_named {
+            None
+        } else {
+            bitnami::mounted(self, bitnami::JAAS_FILE)
+        }
     }
 
     /// Returns a setting as it stands so far; `None` if it is unset or empty.

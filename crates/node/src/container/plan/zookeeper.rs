@@ -122,10 +122,7 @@ impl Plan {
     /// Kafka ignores `zookeeper.connect` as well.
     fn asks_for_zookeeper(&self) -> Option<String> {
         let counts = self.get("process.roles").is_none() || self.migrates();
-        let connect = self
-            .get(CONNECT)
-            .filter(|_| counts)
-            .map(|_| self.origin(CONNECT));
+        let connect = (counts && self.get(CONNECT).is_some()).then(|| self.origin(CONNECT));
         connect.or_else(|| self.disables_kraft().then(|| ENABLE_KRAFT.to_owned()))
     }
 

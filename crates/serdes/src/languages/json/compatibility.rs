@@ -507,7 +507,10 @@ impl Graph {
 impl Others {
     /// The keyword for unevaluated members counts only where the one for additional members allows all.
     fn or(self, unevaluated: Option<Self>) -> Self {
-        unevaluated.filter(|_| self == Self::Open).unwrap_or(self)
+        match unevaluated {
+            Some(unevaluated) if self == Self::Open => unevaluated,
+            _ => self,
+        }
     }
 }
 

@@ -126,8 +126,11 @@ impl JsonSchema {
         let document = digits::parse(text.as_bytes(), LongAs::Rounded)
             .map_err(|error| format!("it is not JSON: {error}"))?;
         let graph = load::graph(&document, imports);
-        let annotations = Annotations::of(text, imports)
-            .filter(|_| graph.as_ref().is_ok_and(|graph| graph.is_modern));
+        let annotations = if graph.as_ref().is_ok_and(|graph| graph.is_modern) {
+            Annotations::of(text, imports)
+        } else {
+            None
+        };
         Ok(Self {
             source: text.to_owned(),
             graph,

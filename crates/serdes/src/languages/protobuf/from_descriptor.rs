@@ -115,9 +115,11 @@ fn block(json: &Value, is_proto3: bool) -> Block {
 }
 
 fn add_field(block: &mut Block, json: &Value, field: Field) {
-    let oneof = json["oneof_index"]
-        .as_u64()
-        .filter(|_| json["proto3_optional"] != true);
+    let oneof = if json["proto3_optional"] == true {
+        None
+    } else {
+        json["oneof_index"].as_u64()
+    };
     if let Some(oneof) = oneof.and_then(|index| block.oneofs.get_mut(index as usize)) {
         oneof.fields.push(Field {
             label: None,

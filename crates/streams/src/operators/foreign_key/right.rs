@@ -100,9 +100,11 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
         };
 
         // A header names the foreign key that the row is subscribed to. The left side goes by it if the hash differs.
-        let subscribed = flow
-            .key::<F>()
-            .filter(|_| !subscription.instruction.deletes());
+        let subscribed = if subscription.instruction.deletes() {
+            None
+        } else {
+            flow.key::<F>()
+        };
         let headers = Origin::of(&self.foreign_key, subscribed)?.added_to(flow.headers);
         let flow = Flow {
             headers: &headers,

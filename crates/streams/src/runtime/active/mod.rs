@@ -128,7 +128,7 @@ impl ActiveTask {
             self.task.tick(now_ms)?;
             let is_overfull = self.stores.slots.iter().any(|store| store.is_overfull());
             let since = self.overfull_since.or(self.ticked_at);
-            self.overfull_since = since.filter(|_| is_overfull);
+            self.overfull_since = if is_overfull { since } else { None };
         }
         if !self.is_backed_up() {
             self.task.punctuate(now_ms)?;

@@ -304,8 +304,11 @@ fn format_difference(before: &RowFormat, now: &RowFormat) -> Option<String> {
     // Values need only be readable, and text may be read as JSON or the other way round.
     let has_text_values =
         |format: &RowFormat| matches!(format.value_format.as_deref(), Some("String" | JSON_FORMAT));
-    let of_values = compare("values", &before.value_format, &now.value_format)
-        .filter(|_| !(has_text_values(before) && has_text_values(now)));
+    let of_values = if has_text_values(before) && has_text_values(now) {
+        None
+    } else {
+        compare("values", &before.value_format, &now.value_format)
+    };
 
     compare("windows", &before.windows, &now.windows)
         .or_else(|| compare("keys", &before.key_format, &now.key_format))

@@ -38,7 +38,7 @@ impl Spill {
         let writes = self.writes_since_check.get() + 1;
         let is_due = writes > self.held_rows_max / SPILL_CHECKS_PER_LIMIT;
         self.writes_since_check.set(if is_due { 0 } else { writes });
-        self.folder.get().filter(|_| is_due)
+        if is_due { self.folder.get() } else { None }
     }
 }
 

@@ -189,10 +189,10 @@ impl Table {
 
     /// Returns the memory that saving its store would free.
     pub(super) fn unsaved_bytes(&self) -> usize {
-        self.folder
-            .as_ref()
-            .filter(|_| !self.is_spilled())
-            .map_or(0, |_| self.unsaved_len() * ROW_BYTES + self.heap_bytes)
+        if self.folder.is_none() || self.is_spilled() {
+            return 0;
+        }
+        self.unsaved_len() * ROW_BYTES + self.heap_bytes
     }
 
     pub(super) fn is_spilled(&self) -> bool {
@@ -200,8 +200,10 @@ impl Table {
     }
 
     pub(super) fn spilled_len(&self) -> usize {
-        let files = self.files.as_ref().filter(|_| self.is_spilled());
-        files.map_or(0, SavedRows::approximate_len)
+        match &self.files {
+            Some(files) if self.is_spilled() => files.approximate_len(),
+            _ => 0,
+        }
     }
 
     /// Moves the rows of a table in memory to temporary files, unless a key is too long for those.

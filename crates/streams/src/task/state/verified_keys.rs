@@ -90,8 +90,10 @@ impl StoreSlot {
             passed => start + passed,
         };
 
-        let earlier = keys.committed.get().filter(|_| keys.is_contiguous.get());
-        let start = earlier.map_or(start, |earlier| earlier.start);
+        let start = match keys.committed.get() {
+            Some(earlier) if keys.is_contiguous.get() => earlier.start,
+            _ => start,
+        };
         Some(OffsetRange {
             start: start.max(end - SAMPLE_OFFSETS),
             end,

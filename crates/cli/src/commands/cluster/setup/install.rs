@@ -237,7 +237,9 @@ impl<'i> Installer<'i> {
             self.output
                 .line(format!("formatted {}", directories.join(", ")))?;
         }
-        if let Some(owner) = owner.filter(|_| needs_format || !is_configured) {
+        if let Some(owner) = owner
+            && (needs_format || !is_configured)
+        {
             for directory in &directories {
                 system::hand_over(directory.as_ref(), owner)?;
             }
@@ -367,9 +369,13 @@ impl<'i> Installer<'i> {
         let is_in_use = self
             .installed_unit(&unit)
             .is_some_and(|text| text == unit.text());
-        if let Some(directory) = directory.as_deref().map(Path::new).filter(|_| !is_in_use) {
+        if let Some(directory) = directory.as_deref().map(Path::new)
+            && !is_in_use
+        {
             create_data_directory(directory)?;
-            if let Some(owner) = owner.filter(|_| is_empty(directory)) {
+            if let Some(owner) = owner
+                && is_empty(directory)
+            {
                 system::hand_over(directory, owner)?;
             }
         }
