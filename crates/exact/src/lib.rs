@@ -14,41 +14,19 @@
 //! - A topic gets the denials that guard its records before it is created.
 //! - A diverged tail is saved in a topic of its own before it is truncated.
 
-mod acls;
-mod bandwidth;
-mod batches;
-mod compare;
-mod configs;
-mod deletion;
-mod drain;
+mod cluster;
 mod error;
-mod fence;
-mod fetch_session;
-mod filter;
-mod groups;
-mod lane;
-mod leftovers;
+mod failover;
 mod limits;
 mod metrics;
 pub mod migration;
-mod offsets;
 mod plan;
 mod progress;
-mod promote;
-mod reader;
-mod report;
-mod requests;
+mod replication;
 mod settings;
-mod shares;
-mod site;
-mod spread;
 mod status;
-mod switch;
-mod tail;
-mod topic_configs;
-mod topics;
+mod sync;
 mod verify;
-mod window;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -61,21 +39,21 @@ use klamm_net::{Network, TcpNetwork};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-pub use self::bandwidth::Bandwidth;
-pub use self::batches::{bridge, resets};
-pub use self::configs::PINNED;
-use self::deletion::Witnesses;
+pub use self::cluster::batches::{bridge, resets};
+use self::cluster::site::Site;
 pub use self::error::{Error, lacks_exact_mirrors};
-pub use self::filter::Filter;
+pub use self::failover::promote::Promotion;
+pub use self::failover::report::{AHEAD, OpenTransaction, Report};
 use self::limits::SPREAD_BUDGET_FETCHES;
 pub use self::metrics::Meter;
 use self::plan::Removals;
 use self::progress::Progress;
-pub use self::promote::Promotion;
-pub use self::report::{AHEAD, OpenTransaction, Report};
+use self::replication::deletion::Witnesses;
+pub use self::settings::bandwidth::Bandwidth;
+pub use self::settings::filter::Filter;
 pub use self::settings::{FOLLOW_DELETION, FOLLOW_TRUNCATION, Flow, Settings};
-use self::site::Site;
 pub use self::status::{FlowStatus, GroupStatus, Skipped, TopicStatus};
+pub use self::sync::configs::PINNED;
 pub use self::verify::Comparison;
 
 /// The outside world of a mirror, which a simulation replaces.

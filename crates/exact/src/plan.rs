@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
 
+use super::cluster::site::{Survey, TopicView};
+use super::cluster::topic_configs::has_fence;
 use super::progress::Route;
-use super::site::{Survey, TopicView};
-use super::topic_configs::has_fence;
 
 /// Whether copies lose the topics and the records that their source has lost.
 #[derive(Clone, Copy, PartialEq, Eq)]

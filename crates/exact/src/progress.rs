@@ -15,13 +15,13 @@ use klamm_metadata::mirror_progress::{GROUP_PREFIX, RecordedProgress, SILENCE_MS
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::cluster::site::PartitionView;
 use super::error::Error;
 use super::limits::{
     OFFSETS_RECHECK, PROBLEM_CHARS_MAX, PROGRESS_INTERVAL, QUIET_FAILURES, RETRY_PAUSE_MAX,
     RETRY_PAUSE_MIN,
 };
 use super::settings::FOLLOW_TRUNCATION;
-use super::site::PartitionView;
 use super::{Mirror, MirrorRole};
 
 /// A partition in both clusters.

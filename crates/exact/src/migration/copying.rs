@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::sides::Quotas;
 use super::{Error, Move, Notice, Outlook, check_movable};
 use crate::Report;
-use crate::report::NOT_COPIED;
+use crate::failover::report::NOT_COPIED;
 
 const LOOK: Duration = Duration::from_secs(1);
 /// Between two looks once the copies have caught up.

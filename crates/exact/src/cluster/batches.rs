@@ -5,23 +5,23 @@ use std::borrow::Cow;
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::{AnyBatch, BatchHeader, EndTxnMarker, NO_PRODUCER_EPOCH, any_batches};
 
-use super::error::{Context, Error};
+use crate::error::{Context, Error};
 
 /// The whole batches at the front of a fetch.
-pub(super) struct Run<'a> {
-    pub(super) bytes: &'a [u8],
+pub(crate) struct Run<'a> {
+    pub(crate) bytes: &'a [u8],
     /// `None` for a message set of magic 0 or 1, which only says where it ends.
-    pub(super) base_offset: Option<i64>,
-    pub(super) end_offset: i64,
-    pub(super) batches: usize,
+    pub(crate) base_offset: Option<i64>,
+    pub(crate) end_offset: i64,
+    pub(crate) batches: usize,
     /// Records that are no markers.
-    pub(super) records: u64,
-    pub(super) max_timestamp: i64,
+    pub(crate) records: u64,
+    pub(crate) max_timestamp: i64,
 }
 
 impl<'a> Run<'a> {
     /// `None` if there is no whole batch.
-    pub(super) fn of(bytes: &'a [u8]) -> Result<Option<Self>, Error> {
+    pub(crate) fn of(bytes: &'a [u8]) -> Result<Option<Self>, Error> {
         let base_offset = BatchHeader::parse(bytes)
             .ok()
             .map(|header| header.base_offset);
@@ -50,7 +50,7 @@ impl<'a> Run<'a> {
     }
 
     /// Returns the batches to append to a log that ends at `end_offset`.
-    pub(super) fn after(&self, end_offset: i64, lost: &[ProducerState]) -> Cow<'a, [u8]> {
+    pub(crate) fn after(&self, end_offset: i64, lost: &[ProducerState]) -> Cow<'a, [u8]> {
         match self.base_offset.filter(|base| *base > end_offset) {
             Some(base) => [&bridge(end_offset, base, lost), self.bytes]
                 .concat()
@@ -62,7 +62,7 @@ impl<'a> Run<'a> {
 
 /// Returns the part of a fetch at `asked_offset` that a fetch at `next_offset` would begin with. It is empty
 /// if batches could lie between the two.
-pub(super) fn continuation(bytes: &[u8], asked_offset: i64, next_offset: i64) -> &[u8] {
+pub(crate) fn continuation(bytes: &[u8], asked_offset: i64, next_offset: i64) -> &[u8] {
     let base_offset = BatchHeader::parse(bytes).map_or(asked_offset, |header| header.base_offset);
     if base_offset.min(asked_offset) > next_offset {
         return &[];

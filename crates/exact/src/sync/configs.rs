@@ -9,12 +9,12 @@ use std::future::pending;
 use klamm_config::setting::Scope;
 use tokio::time::sleep;
 
-use super::Mirror;
-use super::error::Error;
-use super::plan::Removals;
-use super::plan::{Step, Surveys};
-use super::site::{TopicView, describe, describe_one, set, unset};
-use super::topic_configs::{Configs, FENCE, has_fence};
+use crate::Mirror;
+use crate::cluster::site::{TopicView, describe, describe_one, set, unset};
+use crate::cluster::topic_configs::{Configs, FENCE, has_fence};
+use crate::error::Error;
+use crate::plan::Removals;
+use crate::plan::{Step, Surveys};
 
 /// Copied even where the source inherits them from its broker: the target's defaults might keep less.
 pub const PINNED: [&str; 8] = [
@@ -60,7 +60,7 @@ fn keeps_less(wanted: &BTreeMap<String, String>, copy: &Configs) -> bool {
 }
 
 impl Mirror {
-    pub(super) async fn follow_configs(&self) -> Infallible {
+    pub(crate) async fn follow_configs(&self) -> Infallible {
         let Some(interval) = self.flow.settings.configs_interval else {
             return pending().await;
         };
@@ -75,7 +75,7 @@ impl Mirror {
     }
 
     /// Returns the names of the topics that are being copied.
-    pub(super) fn copied_topics<'s>(&self, surveys: &'s Surveys) -> Vec<&'s str> {
+    pub(crate) fn copied_topics<'s>(&self, surveys: &'s Surveys) -> Vec<&'s str> {
         let steps = surveys.steps(self.flow.settings.is_enabled).into_iter();
         steps
             .filter(|(_, step)| matches!(step, Step::Copy(_)))
@@ -85,7 +85,7 @@ impl Mirror {
 
     /// Alters the copies whose settings differ. A topic that fails does not stop the others. A promotion passes
     /// `Removals::Ignored`, under which a copy must not lose records.
-    pub(super) async fn copy_configs(
+    pub(crate) async fn copy_configs(
         &self,
         surveys: &Surveys,
         removals: Removals,
@@ -134,7 +134,7 @@ impl Mirror {
         outcome
     }
 
-    pub(super) async fn configs_for_copy(
+    pub(crate) async fn configs_for_copy(
         &self,
         source: &TopicView,
     ) -> Result<BTreeMap<String, String>, Error> {
@@ -142,7 +142,7 @@ impl Mirror {
     }
 
     /// Leaves out the settings of other versions and vendors, which the target would refuse.
-    pub(super) fn wanted_configs(&self, source: &Configs) -> BTreeMap<String, String> {
+    pub(crate) fn wanted_configs(&self, source: &Configs) -> BTreeMap<String, String> {
         let wanted = source.iter().filter(|(name, config)| {
             let known = klamm_config::table::find(Scope::Topic, name);
             (config.is_own || PINNED.contains(&name.as_str()))

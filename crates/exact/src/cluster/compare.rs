@@ -9,21 +9,21 @@ use std::ops::Range;
 use klamm_client::BrokerConnection;
 use klamm_records::{AnyBatch, BatchHeader, DecompressLimits, RecordError};
 
-use super::error::{Context, Error};
-use super::limits::{COMPARED_OFFSETS, FETCH_BYTES_MAX, FETCH_BYTES_MIN};
 use super::site::{PartitionView, Site};
+use crate::error::{Context, Error};
+use crate::limits::{COMPARED_OFFSETS, FETCH_BYTES_MAX, FETCH_BYTES_MIN};
 
 /// A partition's log on its leader.
-pub(super) struct RemoteLog<'a> {
-    pub(super) site: &'a Site,
-    pub(super) leader: &'a BrokerConnection,
-    pub(super) view: &'a PartitionView,
-    pub(super) offsets: Range<i64>,
+pub(crate) struct RemoteLog<'a> {
+    pub(crate) site: &'a Site,
+    pub(crate) leader: &'a BrokerConnection,
+    pub(crate) view: &'a PartitionView,
+    pub(crate) offsets: Range<i64>,
 }
 
 /// Whether the copy's end contradicts the source. Read the source's offsets after the copy's: another mirror
 /// may be appending.
-pub(super) async fn has_diverged(
+pub(crate) async fn has_diverged(
     source: &RemoteLog<'_>,
     copy: &RemoteLog<'_>,
 ) -> Result<bool, Error> {
@@ -32,7 +32,7 @@ pub(super) async fn has_diverged(
 }
 
 /// Returns the offset after the last batch that both logs provably share; 0 if there is none.
-pub(super) async fn common_end(source: &RemoteLog<'_>, copy: &RemoteLog<'_>) -> Result<i64, Error> {
+pub(crate) async fn common_end(source: &RemoteLog<'_>, copy: &RemoteLog<'_>) -> Result<i64, Error> {
     let Range { start, end } = overlap(source, copy);
     let mut count = COMPARED_OFFSETS;
     loop {
@@ -85,7 +85,7 @@ async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Resul
 }
 
 /// Whether two batches stem from the same append; `None` if they have no offset or no record in common.
-pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
+pub(crate) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
     if let (AnyBatch::V2(a), AnyBatch::V2(b)) = (a, b) {
         let a = a.header();
         let b = b.header();
@@ -153,7 +153,7 @@ fn have_same_records(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>,
 }
 
 /// Reads the batches that hold a range of offsets.
-pub(super) struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     log: &'a RemoteLog<'a>,
     left: Range<i64>,
     bytes: Vec<u8>,
@@ -162,7 +162,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(log: &'a RemoteLog<'a>, left: Range<i64>) -> Self {
+    pub(crate) fn new(log: &'a RemoteLog<'a>, left: Range<i64>) -> Self {
         Self {
             log,
             left,
@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) async fn peek(&mut self) -> Result<Option<AnyBatch<'_>>, Error> {
+    pub(crate) async fn peek(&mut self) -> Result<Option<AnyBatch<'_>>, Error> {
         if self.left.is_empty() {
             return Ok(None);
         }
@@ -193,7 +193,7 @@ impl<'a> Reader<'a> {
             .map_err(|_| self.log.site.silent())
     }
 
-    pub(super) fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         if let Ok(batch) = AnyBatch::parse(&self.bytes[self.position..]) {
             self.left.start = batch.last_offset().saturating_add(1);
             self.position += batch.bytes().len();

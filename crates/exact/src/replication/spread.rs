@@ -8,28 +8,28 @@ use klamm_client::unstable::{Fetch, Fetched};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
-use super::Mirror;
-use super::error::{Context, Error};
 use super::fetch_session::{FetchSession, Purpose};
-use super::limits::{SPARE_CONNECTION_IDLE, SPREAD_FETCHES_MAX};
-use super::site::Site;
 use super::window::Plan;
+use crate::Mirror;
+use crate::cluster::site::Site;
+use crate::error::{Context, Error};
+use crate::limits::{SPARE_CONNECTION_IDLE, SPREAD_FETCHES_MAX};
 
 /// The answer to one fetch of a round.
-pub(super) struct Answer {
-    pub(super) fetched: Fetched,
-    pub(super) purpose: Purpose,
+pub(crate) struct Answer {
+    pub(crate) fetched: Fetched,
+    pub(crate) purpose: Purpose,
 }
 
 /// A round for which there are connections and memory.
-pub(super) struct Spread<'m> {
-    pub(super) plan: Plan,
+pub(crate) struct Spread<'m> {
+    pub(crate) plan: Plan,
     /// The round's part of the mirror's budget. It is held until the round's appends are committed.
-    pub(super) budget: SemaphorePermit<'m>,
+    pub(crate) budget: SemaphorePermit<'m>,
 }
 
 /// A lane's further connections to the source's leader.
-pub(super) struct Spares {
+pub(crate) struct Spares {
     connections: Vec<BrokerConnection>,
     /// Falls to the connections that are open when the broker refuses another.
     count_max: usize,
@@ -37,7 +37,7 @@ pub(super) struct Spares {
 }
 
 impl Spares {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             connections: Vec::new(),
             count_max: SPREAD_FETCHES_MAX,
@@ -46,7 +46,7 @@ impl Spares {
     }
 
     /// Prepares a round. `None` if the session's own fetch is next. It never waits for the budget.
-    pub(super) async fn prepare<'m>(
+    pub(crate) async fn prepare<'m>(
         &mut self,
         mirror: &'m Mirror,
         session: &FetchSession<'_>,
@@ -91,7 +91,7 @@ impl Spares {
     }
 
     /// Sends the fetches of a prepared round at the same time. Returns the answers in their order.
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         &mut self,
         source: &Site,
         (own, rack): (&BrokerConnection, &str),
@@ -118,7 +118,7 @@ impl Spares {
 }
 
 /// Sends one fetch, and fails if it is refused as a whole.
-pub(super) async fn ask(
+pub(crate) async fn ask(
     source: &Site,
     connection: &BrokerConnection,
     fetch: Fetch<'_>,

@@ -13,16 +13,16 @@ use klamm_client::NewTopic;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 use klamm_records::MirrorAction;
 
-use super::Mirror;
-use super::batches::{Run, resets};
-use super::compare::{RemoteLog, common_end};
-use super::error::{Context, Error};
-use super::limits::FETCH_BYTES_MAX;
-use super::offsets::Ends;
-use super::plan::{Pair, Surveys};
-use super::progress::Route;
-use super::site::describe;
-use super::site::{PartitionView, TopicView};
+use crate::Mirror;
+use crate::cluster::batches::{Run, resets};
+use crate::cluster::compare::{RemoteLog, common_end};
+use crate::cluster::site::describe;
+use crate::cluster::site::{PartitionView, TopicView};
+use crate::error::{Context, Error};
+use crate::limits::FETCH_BYTES_MAX;
+use crate::plan::{Pair, Surveys};
+use crate::progress::Route;
+use crate::sync::offsets::Ends;
 
 /// Leaves room for the suffix within the 249 characters of a topic's name.
 const NAME_CHARS_MAX: usize = 228;
@@ -39,7 +39,7 @@ struct Tail {
 
 impl Mirror {
     /// Saves and removes the tail of each partition, and then lets copying resume.
-    pub(super) async fn truncate(&self, surveys: &Surveys, pair: Pair<'_>) -> Result<(), Error> {
+    pub(crate) async fn truncate(&self, surveys: &Surveys, pair: Pair<'_>) -> Result<(), Error> {
         let count = pair.copy.topic.partitions.len();
         // A partition without a source could be neither compared nor removed.
         if count > pair.source.topic.partitions.len() {
@@ -307,7 +307,7 @@ impl Mirror {
 }
 
 /// Whether a log has more than markers and empty batches.
-pub(super) async fn has_records(log: &RemoteLog<'_>) -> Result<bool, Error> {
+pub(crate) async fn has_records(log: &RemoteLog<'_>) -> Result<bool, Error> {
     let mut offset = log.offsets.start;
     while offset < log.offsets.end {
         let bytes = log

@@ -13,16 +13,16 @@ use klamm_client::TopicPartition;
 use klamm_metadata::mirror_progress::{RecordedProgress, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 
-use super::Mirror;
-use super::batches::Run;
-use super::compare::RemoteLog;
-use super::error::Error;
-use super::groups::Group;
-use super::plan::{Pair, Step, Surveys};
-use super::requests::Bound;
-use super::shares::Gap;
-use super::site::{Answers, PartitionView, TopicView, set};
 use super::tail::has_records;
+use crate::Mirror;
+use crate::cluster::batches::Run;
+use crate::cluster::compare::RemoteLog;
+use crate::cluster::groups::Group;
+use crate::cluster::requests::Bound;
+use crate::cluster::site::{Answers, PartitionView, TopicView, set};
+use crate::error::Error;
+use crate::plan::{Pair, Step, Surveys};
+use crate::sync::shares::Gap;
 use crate::{FlowStatus, GroupStatus, Skipped, TopicStatus};
 
 /// The state of a group whose offsets are higher on the target than on the source.
@@ -61,7 +61,7 @@ impl Report {
         problems
     }
 
-    pub(super) fn warnings_of_groups_ahead(&self) -> Vec<String> {
+    pub(crate) fn warnings_of_groups_ahead(&self) -> Vec<String> {
         let warning = |group: &GroupStatus| {
             format!(
                 "group {} is {AHEAD}; unless it has consumed there, reset its offsets before it starts",
@@ -167,7 +167,7 @@ impl Mirror {
     }
 
     /// Builds the report. With a `source_error` it does not contact the source.
-    pub(super) async fn assess(&self, source_error: Option<&Error>) -> Result<Report, Error> {
+    pub(crate) async fn assess(&self, source_error: Option<&Error>) -> Result<Report, Error> {
         let (surveys, source_error) = self.reachable_surveys(source_error).await?;
         // A fenced topic in the target is no copy. It is the old side of a fail-over in the other direction.
         let owned: Vec<_> = surveys

@@ -16,27 +16,27 @@ use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use klamm_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use klamm_protocol::messages::{ListGroupsRequest, OffsetFetchRequest};
 
-use super::error::{Context, Error};
 use super::requests::by_topic;
 use super::site::{PartitionView, Site};
+use crate::error::{Context, Error};
 
 /// The last version of OffsetFetch that names topics.
 const OFFSET_FETCH_BY_NAME: i16 = 9;
 
-pub(super) type Offsets = BTreeMap<TopicPartition, GroupOffset>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, GroupOffset>;
 
 /// A group with its committed offsets.
-pub(super) struct Group {
-    pub(super) name: String,
-    pub(super) coordinator: i32,
-    pub(super) has_members: bool,
-    pub(super) is_share_group: bool,
-    pub(super) offsets: Offsets,
+pub(crate) struct Group {
+    pub(crate) name: String,
+    pub(crate) coordinator: i32,
+    pub(crate) has_members: bool,
+    pub(crate) is_share_group: bool,
+    pub(crate) offsets: Offsets,
 }
 
 /// The outcome of a commit that reached its coordinator.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Commit {
+pub(crate) enum Commit {
     Stored,
     /// Only its members commit for a group that has some.
     HasMembers,
@@ -44,7 +44,7 @@ pub(super) enum Commit {
 
 impl Site {
     /// Returns the groups of one coordinator, without their offsets.
-    pub(super) async fn list_groups(&self, coordinator: i32) -> Result<Vec<Group>, Error> {
+    pub(crate) async fn list_groups(&self, coordinator: i32) -> Result<Vec<Group>, Error> {
         let connection = self.connection(Some(coordinator)).await?;
         let response = connection
             .call(&ListGroupsRequest::default())
@@ -66,7 +66,7 @@ impl Site {
     }
 
     /// Returns all groups of these brokers. With `require_stable` an open transaction's offsets are an error.
-    pub(super) async fn groups(
+    pub(crate) async fn groups(
         &self,
         brokers: &[i32],
         require_stable: bool,
@@ -89,14 +89,14 @@ impl Site {
         Ok(all)
     }
 
-    pub(super) async fn coordinator(&self, group: &str) -> Result<i32, Error> {
+    pub(crate) async fn coordinator(&self, group: &str) -> Result<i32, Error> {
         self.admin
             .find_group_coordinator(group)
             .await
             .context(self.name())
     }
 
-    pub(super) async fn offsets_of(&self, coordinator: i32, group: &str) -> Result<Offsets, Error> {
+    pub(crate) async fn offsets_of(&self, coordinator: i32, group: &str) -> Result<Offsets, Error> {
         let mut fetched = self
             .fetch_offsets(
                 coordinator,
@@ -108,7 +108,7 @@ impl Site {
     }
 
     /// Returns all committed offsets of these groups, with one request. Each group may fail on its own.
-    pub(super) async fn fetch_offsets(
+    pub(crate) async fn fetch_offsets(
         &self,
         coordinator: i32,
         groups: &[String],
@@ -160,7 +160,7 @@ impl Site {
 
     /// Commits offsets of copies. The target refuses those whose mirror epoch is stale, and stores the others
     /// without a leader epoch: the source's would make consumers suspect a truncation.
-    pub(super) async fn commit(
+    pub(crate) async fn commit(
         &self,
         coordinator: i32,
         group: &str,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-pub(super) use klamm_client::unstable::Bound;
+pub(crate) use klamm_client::unstable::Bound;
 use klamm_client::unstable::{
     FetchFrom, LedPartition, SentWrites, Write, fetch_one, list_bounds, list_ranges,
     send_mirror_writes,
@@ -16,16 +16,16 @@ use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::{Compression, MirrorAction, MirrorWrite};
 
 use super::batches;
-use super::error::{Context, Error};
-use super::limits::FETCH_WAIT_MS;
 use super::site::{Answers, PartitionView, Site, all_of};
+use crate::error::{Context, Error};
+use crate::limits::FETCH_WAIT_MS;
 
 /// An answer for each partition, unless the request failed as a whole.
-pub(super) type Each<T> = Result<Vec<Result<T, Error>>, Error>;
+pub(crate) type Each<T> = Result<Vec<Result<T, Error>>, Error>;
 
 impl Site {
     /// Looks up an offset of partitions with any leaders.
-    pub(super) async fn bounds(&self, views: &[PartitionView], bound: Bound) -> Answers<i64> {
+    pub(crate) async fn bounds(&self, views: &[PartitionView], bound: Bound) -> Answers<i64> {
         self.ask_leaders(views, async |leader, led| {
             let listed =
                 list_bounds(leader, &led_partitions(led), bound, self.commit_timeout_ms).await;
@@ -35,7 +35,7 @@ impl Site {
     }
 
     /// Probes partitions with any leaders.
-    pub(super) async fn probe_all(
+    pub(crate) async fn probe_all(
         &self,
         views: &[PartitionView],
     ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {
@@ -46,7 +46,7 @@ impl Site {
     }
 
     /// Returns the offsets from the log start to the high watermark.
-    pub(super) async fn ranges(
+    pub(crate) async fn ranges(
         &self,
         leader: &BrokerConnection,
         views: &[PartitionView],
@@ -61,7 +61,7 @@ impl Site {
     }
 
     /// Returns whole batches from the one that holds `offset` on; none at the high watermark.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         leader: &BrokerConnection,
         view: &PartitionView,
@@ -76,7 +76,7 @@ impl Site {
         Ok(batches::Run::of(&bytes)?.map_or_else(Vec::new, |run| run.bytes.to_vec()))
     }
 
-    pub(super) async fn producers(
+    pub(crate) async fn producers(
         &self,
         leader: &BrokerConnection,
         view: &PartitionView,
@@ -102,7 +102,7 @@ impl Site {
     }
 
     /// Returns the producers that have a transaction open.
-    pub(super) async fn open_producers(
+    pub(crate) async fn open_producers(
         &self,
         leader: &BrokerConnection,
         view: &PartitionView,
@@ -113,7 +113,7 @@ impl Site {
     }
 
     /// Returns the offsets from the log start to the log end, once all of them are committed.
-    pub(super) async fn probe(
+    pub(crate) async fn probe(
         &self,
         leader: &BrokerConnection,
         views: &[PartitionView],
@@ -126,7 +126,7 @@ impl Site {
     }
 
     /// Changes one partition, and returns its offsets afterwards.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         leader: &BrokerConnection,
         view: &PartitionView,
@@ -142,7 +142,7 @@ impl Site {
     }
 
     /// Sends encoded [`MirrorWrite`]s.
-    pub(super) async fn send_writes(
+    pub(crate) async fn send_writes(
         &self,
         leader: &BrokerConnection,
         writes: Vec<(&PartitionView, Vec<u8>)>,
@@ -158,7 +158,7 @@ impl Site {
             .context(self.name())
     }
 
-    pub(super) async fn written(&self, sent: SentWrites) -> Each<Range<i64>> {
+    pub(crate) async fn written(&self, sent: SentWrites) -> Each<Range<i64>> {
         let explain = |code| match code {
             ErrorCode::OFFSET_OUT_OF_RANGE => Error::new(
                 "the copy's log end offset has changed; another mirror process is writing to it",
@@ -172,7 +172,7 @@ impl Site {
             .collect())
     }
 
-    pub(super) fn check(&self, code: ErrorCode) -> Result<(), Error> {
+    pub(crate) fn check(&self, code: ErrorCode) -> Result<(), Error> {
         code.check().map_err(|code| self.refusal(code))
     }
 
@@ -180,7 +180,7 @@ impl Site {
         Error::new(format!("{} answered {code}", self.name()))
     }
 
-    pub(super) fn silent(&self) -> Error {
+    pub(crate) fn silent(&self) -> Error {
         Error::new(format!(
             "{} omitted the partition from its response",
             self.name()
@@ -205,7 +205,7 @@ fn uncompressed(view: &PartitionView, action: MirrorAction<'_>) -> Vec<u8> {
 }
 
 impl PartitionView {
-    pub(super) fn fetch_from(&self, offset: i64) -> FetchFrom<'_> {
+    pub(crate) fn fetch_from(&self, offset: i64) -> FetchFrom<'_> {
         FetchFrom {
             name: &self.name,
             topic_id: self.topic_id,
@@ -216,7 +216,7 @@ impl PartitionView {
 }
 
 /// Groups neighbouring partitions of one topic, and keeps their order.
-pub(super) fn by_topic<'p, P, T>(
+pub(crate) fn by_topic<'p, P, T>(
     partitions: impl Iterator<Item = (&'p PartitionView, P)>,
     topic: impl Fn(&PartitionView, Vec<P>) -> T,
 ) -> Vec<T> {

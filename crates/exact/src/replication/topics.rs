@@ -13,19 +13,19 @@ use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
 use klamm_protocol::ErrorCode;
 use tokio::time::{sleep, timeout};
 
-use super::Mirror;
-use super::error::{Context, Error};
 use super::lane::Lanes;
-use super::limits::SURVEY_PAUSE_MIN;
-use super::plan::Removals;
-use super::plan::{Pair, Step, Surveys};
-use super::site::{Survey, TopicView};
+use crate::Mirror;
+use crate::cluster::site::{Survey, TopicView};
+use crate::error::{Context, Error};
+use crate::limits::SURVEY_PAUSE_MIN;
+use crate::plan::Removals;
+use crate::plan::{Pair, Step, Surveys};
 
 /// Replicas of a copy where the source has fewer and the target has the brokers.
 const REPLICAS_MIN: usize = 3;
 
 impl Mirror {
-    pub(super) async fn follow_topics(self: &Arc<Self>, removals: Removals) -> Infallible {
+    pub(crate) async fn follow_topics(self: &Arc<Self>, removals: Removals) -> Infallible {
         let mut lanes = Lanes::new(removals);
         loop {
             self.progress.note(
@@ -43,7 +43,7 @@ impl Mirror {
     }
 
     /// Reads the target first, so that a copy is not seen without the topic that it was made from.
-    pub(super) async fn surveys(&self) -> Result<Surveys, Error> {
+    pub(crate) async fn surveys(&self) -> Result<Surveys, Error> {
         let target = self.target.survey(&self.flow, None).await?;
         let source = self.source.survey(&self.flow, None).await?;
         if source.cluster_id == target.cluster_id {
@@ -175,7 +175,7 @@ impl Mirror {
     }
 
     /// Whether a topic of the target belongs to this flow. The alias tells it even when the source is gone.
-    pub(super) fn owns(&self, copy: &TopicView) -> bool {
+    pub(crate) fn owns(&self, copy: &TopicView) -> bool {
         copy.state
             .as_ref()
             .is_some_and(|state| state.peer_alias == self.source.alias)
@@ -190,7 +190,7 @@ impl Mirror {
             })
     }
 
-    pub(super) async fn set_role(
+    pub(crate) async fn set_role(
         &self,
         surveys: &Surveys,
         pair: Pair<'_>,
@@ -202,7 +202,7 @@ impl Mirror {
         self.target.set_state(pair.copy.name(), &state).await
     }
 
-    pub(super) async fn create_copy(
+    pub(crate) async fn create_copy(
         &self,
         surveys: &Surveys,
         source: &TopicView,
@@ -225,7 +225,7 @@ impl Mirror {
         self.create(topic, &state, validate_only).await
     }
 
-    pub(super) fn shaped_like(&self, model: &TopicView, target: &Survey) -> NewTopic {
+    pub(crate) fn shaped_like(&self, model: &TopicView, target: &Survey) -> NewTopic {
         let replicas = model
             .topic
             .partitions
@@ -246,7 +246,7 @@ impl Mirror {
     }
 
     /// Creates a topic on the target that is read-only from its first moment. One that exists is left alone.
-    pub(super) async fn create(
+    pub(crate) async fn create(
         &self,
         mut topic: NewTopic,
         state: &MirrorState,
@@ -301,6 +301,6 @@ impl Mirror {
 }
 
 /// Returns the subject under which a topic's problems are noted.
-pub(super) fn subject(topic: &str) -> String {
+pub(crate) fn subject(topic: &str) -> String {
     format!("topic {topic}")
 }

@@ -11,13 +11,13 @@ use futures_util::future::LocalBoxFuture;
 use klamm_metadata::mirror_state::MirrorRole;
 use klamm_records::MirrorAction;
 
-use super::Mirror;
-use super::error::{Context, Error};
-use super::offsets::Ends;
-use super::plan::{Step, Surveys};
 use super::promote::retry;
-use super::requests::Bound;
-use super::site::all_of;
+use crate::Mirror;
+use crate::cluster::requests::Bound;
+use crate::cluster::site::all_of;
+use crate::error::{Context, Error};
+use crate::plan::{Step, Surveys};
+use crate::sync::offsets::Ends;
 
 impl Mirror {
     /// Returns the copies whose topic was deleted in the source, whether or not it was created again.
@@ -31,7 +31,7 @@ impl Mirror {
         })
     }
 
-    pub(super) fn outdated<'s>(
+    pub(crate) fn outdated<'s>(
         &self,
         surveys: &'s Surveys,
     ) -> impl Iterator<Item = &'s str> + use<'s> {

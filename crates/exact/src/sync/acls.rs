@@ -19,12 +19,12 @@ use klamm_client::{
 use klamm_operations::definitions::{AclEntry, acls};
 use tokio::time::sleep;
 
-use super::Mirror;
-use super::error::{Context, Error};
-use super::site::Site;
+use crate::Mirror;
+use crate::cluster::site::Site;
+use crate::error::{Context, Error};
 
 impl Mirror {
-    pub(super) async fn follow_acls(&self) -> Infallible {
+    pub(crate) async fn follow_acls(&self) -> Infallible {
         let Some(interval) = self.flow.settings.acls_interval else {
             return pending().await;
         };
@@ -35,7 +35,7 @@ impl Mirror {
     }
 
     /// Denies Read of the target's topic `to` to all who are denied Read of `topic` at `site`.
-    pub(super) async fn copy_denials(
+    pub(crate) async fn copy_denials(
         &self,
         site: &Site,
         topic: &str,
@@ -85,7 +85,7 @@ impl Mirror {
 
     /// Creates the ACLs that the target lacks, and deletes none. It does nothing unless both clusters have an
     /// authorizer.
-    pub(super) async fn copy_acls(&self) -> Result<(), Error> {
+    pub(crate) async fn copy_acls(&self) -> Result<(), Error> {
         let (Some(originals), Some(present)) =
             (all_acls(&self.source).await?, all_acls(&self.target).await?)
         else {

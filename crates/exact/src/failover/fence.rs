@@ -7,21 +7,21 @@
 use futures_util::future::LocalBoxFuture;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 
-use super::Mirror;
-use super::error::Error;
-use super::plan::{Pair, Surveys};
-use super::site::{TopicView, describe_one, set, unset};
-use super::topic_configs::{FENCE, has_fence};
+use crate::Mirror;
+use crate::cluster::site::{TopicView, describe_one, set, unset};
+use crate::cluster::topic_configs::{FENCE, has_fence};
+use crate::error::Error;
+use crate::plan::{Pair, Surveys};
 
 impl TopicView {
-    pub(super) fn takes_writes(&self) -> bool {
+    pub(crate) fn takes_writes(&self) -> bool {
         self.role().is_none_or(MirrorRole::is_writable) && !has_fence(&self.configs)
     }
 }
 
 impl Mirror {
     /// Fences a source by its role, or by the settings in [`FENCE`] if its cluster has no roles.
-    pub(super) async fn fence(
+    pub(crate) async fn fence(
         &self,
         surveys: &Surveys,
         pair: Pair<'_>,
@@ -38,7 +38,7 @@ impl Mirror {
         }
     }
 
-    pub(super) async fn fence_by_role(
+    pub(crate) async fn fence_by_role(
         &self,
         surveys: &Surveys,
         pair: Pair<'_>,

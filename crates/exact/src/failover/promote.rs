@@ -21,13 +21,13 @@ use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
 use klamm_records::MirrorAction;
 use tokio::time::{Instant, sleep};
 
-use super::batches::resets;
-use super::error::{Context, Error};
-use super::limits::{CONCURRENCY_MAX, MARKERS_MAX, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
-use super::offsets::Ends;
-use super::plan::Surveys;
-use super::site::{PartitionView, Survey, TopicView};
-use super::{Mirror, Report};
+use crate::cluster::batches::resets;
+use crate::cluster::site::{PartitionView, Survey, TopicView};
+use crate::error::{Context, Error};
+use crate::limits::{CONCURRENCY_MAX, MARKERS_MAX, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
+use crate::plan::Surveys;
+use crate::sync::offsets::Ends;
+use crate::{Mirror, Report};
 
 /// The options of a promotion.
 #[derive(Debug, Clone, Copy)]
@@ -220,7 +220,7 @@ impl Mirror {
         }
     }
 
-    pub(super) fn in_role<'s>(
+    pub(crate) fn in_role<'s>(
         &self,
         survey: &'s Survey,
         role: MirrorRole,
@@ -231,7 +231,7 @@ impl Mirror {
             .filter(move |copy| self.owns(copy) && copy.role() == Some(role))
     }
 
-    pub(super) async fn ends_in_role(&self, role: MirrorRole) -> Result<Ends, Error> {
+    pub(crate) async fn ends_in_role(&self, role: MirrorRole) -> Result<Ends, Error> {
         let survey = self.target.survey(&self.flow, None).await?;
         let views: Vec<_> = self
             .in_role(&survey, role)
@@ -311,7 +311,7 @@ impl Mirror {
 }
 
 /// Repeats an attempt until it succeeds or the time is up.
-pub(super) async fn retry<T>(
+pub(crate) async fn retry<T>(
     timeout: Duration,
     attempt: impl AsyncFn() -> Result<T, Error>,
 ) -> Result<T, Error> {

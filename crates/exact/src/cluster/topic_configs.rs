@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-pub(super) type Configs = BTreeMap<String, Config>;
+pub(crate) type Configs = BTreeMap<String, Config>;
 
 #[derive(Debug, Clone)]
-pub(super) struct Config {
-    pub(super) value: String,
+pub(crate) struct Config {
+    pub(crate) value: String,
     /// Whether the topic sets it, as opposed to its broker.
-    pub(super) is_own: bool,
+    pub(crate) is_own: bool,
 }
 
 /// The settings that fence a topic of Apache Kafka, which has no roles. A transaction marker has 78 bytes and
 /// is never compressed. Every other batch is larger once the broker has compressed it with gzip.
-pub(super) const FENCE: [(&str, &str); 2] =
+pub(crate) const FENCE: [(&str, &str); 2] =
     [("max.message.bytes", "78"), ("compression.type", "gzip")];
 
-pub(super) fn has_fence(configs: &Configs) -> bool {
+pub(crate) fn has_fence(configs: &Configs) -> bool {
     let (name, value) = FENCE[0];
     configs
         .get(name)

@@ -10,6 +10,8 @@
 //! *promotion* makes it writable. In names, `their` is the source and `our` the copy. `Leftovers` follows the keys
 //! whose last value only the copy has.
 
+mod leftovers;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
@@ -17,16 +19,16 @@ use futures_util::{StreamExt, stream};
 use klamm_client::TopicPartition;
 use klamm_records::AnyBatch;
 
-use super::compare::{Reader, RemoteLog, are_same};
-use super::error::{Context, Error};
-use super::leftovers::{InSource, Leftovers};
-use super::limits::CATCH_UP_LOOK;
-use super::plan::Surveys;
-use super::requests::Bound;
-use super::site::describe;
-use super::site::{PartitionView, all_of};
-use super::topic_configs::Configs;
-use super::{Mirror, MirrorRole};
+use self::leftovers::{InSource, Leftovers};
+use crate::cluster::compare::{Reader, RemoteLog, are_same};
+use crate::cluster::requests::Bound;
+use crate::cluster::site::describe;
+use crate::cluster::site::{PartitionView, all_of};
+use crate::cluster::topic_configs::Configs;
+use crate::error::{Context, Error};
+use crate::limits::CATCH_UP_LOOK;
+use crate::plan::Surveys;
+use crate::{Mirror, MirrorRole};
 
 /// Each holds up to two fetches in memory.
 const PARTITIONS_AT_ONCE: usize = 8;

@@ -25,17 +25,17 @@ use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
-use super::Mirror;
-use super::compare::{self, RemoteLog};
-use super::error::{Context, Error};
 use super::fetch_session::{Cursor, FetchSession, Purpose};
-use super::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
-use super::plan::Removals;
-use super::progress::{AppendStats, Route, Sighting};
 use super::reader::Reader;
-use super::site::{PartitionView, Site};
 use super::spread::{Answer, ask};
 use super::window::Harvest;
+use crate::Mirror;
+use crate::cluster::compare::{self, RemoteLog};
+use crate::cluster::site::{PartitionView, Site};
+use crate::error::{Context, Error};
+use crate::limits::{APPENDS_IN_FLIGHT_MAX, CONCURRENCY_MAX};
+use crate::plan::Removals;
+use crate::progress::{AppendStats, Route, Sighting};
 
 /// The brokers that all partitions of a lane have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,14 +46,14 @@ struct Brokers {
 }
 
 /// The running lanes. Dropping it ends them.
-pub(super) struct Lanes {
+pub(crate) struct Lanes {
     removals: Removals,
     running: BTreeMap<Brokers, (Vec<Route>, AbortHandle)>,
     tasks: JoinSet<()>,
 }
 
 impl Lanes {
-    pub(super) fn new(removals: Removals) -> Self {
+    pub(crate) fn new(removals: Removals) -> Self {
         Self {
             removals,
             running: BTreeMap::new(),
@@ -62,7 +62,7 @@ impl Lanes {
     }
 
     /// Restarts the lanes whose routes have changed.
-    pub(super) fn assign(&mut self, mirror: &Arc<Mirror>, routes: Vec<Route>) {
+    pub(crate) fn assign(&mut self, mirror: &Arc<Mirror>, routes: Vec<Route>) {
         // The progress and the metrics drop the partitions that are no longer copied.
         mirror.progress.assign(&routes);
         mirror.forget_ended_partitions();

@@ -16,11 +16,11 @@ use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResult;
 
-use super::Environment;
-use super::error::{Context, Error};
-use super::limits::API_TIMEOUT_MS_MAX;
 use super::topic_configs::{Config, Configs};
+use crate::Environment;
 use crate::Flow;
+use crate::error::{Context, Error};
+use crate::limits::API_TIMEOUT_MS_MAX;
 
 /// DescribeConfigs' codes for a topic, and for a value that a topic sets itself.
 const TOPIC_RESOURCE: i8 = 2;
@@ -35,49 +35,49 @@ const SURVEYED: [&str; 4] = [
 ];
 
 /// Each partition's answer.
-pub(super) type Answers<T> = BTreeMap<TopicPartition, Result<T, Error>>;
+pub(crate) type Answers<T> = BTreeMap<TopicPartition, Result<T, Error>>;
 
-pub(super) struct Site {
-    pub(super) alias: String,
-    pub(super) admin: Admin,
+pub(crate) struct Site {
+    pub(crate) alias: String,
+    pub(crate) admin: Admin,
     /// How long a broker may wait for its followers.
-    pub(super) commit_timeout_ms: i32,
+    pub(crate) commit_timeout_ms: i32,
 }
 
 /// A cluster as one of its brokers saw it. That broker may lag behind the controller.
 #[derive(Default)]
-pub(super) struct Survey {
-    pub(super) cluster_id: String,
-    pub(super) brokers: Vec<i32>,
+pub(crate) struct Survey {
+    pub(crate) cluster_id: String,
+    pub(crate) brokers: Vec<i32>,
     /// The ids of all topics, internal and excluded ones too.
-    pub(super) topic_ids: Arc<BTreeSet<Uuid>>,
-    pub(super) topics: BTreeMap<Arc<str>, TopicView>,
+    pub(crate) topic_ids: Arc<BTreeSet<Uuid>>,
+    pub(crate) topics: BTreeMap<Arc<str>, TopicView>,
     /// Topics whose settings could not be read.
-    pub(super) unreadable: BTreeMap<Arc<str>, Error>,
+    pub(crate) unreadable: BTreeMap<Arc<str>, Error>,
     /// Topics that the flow leaves out, with the reason.
-    pub(super) excluded: BTreeMap<Arc<str>, String>,
+    pub(crate) excluded: BTreeMap<Arc<str>, String>,
 }
 
 #[derive(Clone)]
-pub(super) struct TopicView {
-    pub(super) topic: Arc<Topic>,
-    pub(super) state: Option<MirrorState>,
+pub(crate) struct TopicView {
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) state: Option<MirrorState>,
     /// The surveyed settings.
-    pub(super) configs: Configs,
+    pub(crate) configs: Configs,
 }
 
 /// A partition in one cluster, with the epochs that its requests name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PartitionView {
-    pub(super) name: TopicPartition,
-    pub(super) topic_id: Uuid,
-    pub(super) leader: Option<i32>,
-    pub(super) leader_epoch: i32,
-    pub(super) mirror_epoch: i32,
+pub(crate) struct PartitionView {
+    pub(crate) name: TopicPartition,
+    pub(crate) topic_id: Uuid,
+    pub(crate) leader: Option<i32>,
+    pub(crate) leader_epoch: i32,
+    pub(crate) mirror_epoch: i32,
 }
 
 impl Site {
-    pub(super) fn new(alias: &str, mut config: AdminConfig, environment: &Environment) -> Self {
+    pub(crate) fn new(alias: &str, mut config: AdminConfig, environment: &Environment) -> Self {
         let client = &mut config.client;
         client.default_api_timeout_ms = client.default_api_timeout_ms.min(API_TIMEOUT_MS_MAX);
         client.refusal_timeout_ms = Some(client.default_api_timeout_ms / 10);
@@ -89,12 +89,12 @@ impl Site {
     }
 
     /// Returns `cluster A`, for errors.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("cluster {}", self.alias)
     }
 
     /// Reads the flow's topics, with their roles as `broker` or any broker has them.
-    pub(super) async fn survey(&self, flow: &Flow, broker: Option<i32>) -> Result<Survey, Error> {
+    pub(crate) async fn survey(&self, flow: &Flow, broker: Option<i32>) -> Result<Survey, Error> {
         let topics = self
             .admin
             .list_topics(/* include_internal */ true)
@@ -145,7 +145,7 @@ impl Site {
     }
 
     /// Surveys the cluster through each of its brokers.
-    pub(super) async fn survey_everywhere(&self, flow: &Flow) -> Result<Vec<Survey>, Error> {
+    pub(crate) async fn survey_everywhere(&self, flow: &Flow) -> Result<Vec<Survey>, Error> {
         let mut surveys = vec![self.survey(flow, None).await?];
         for broker in surveys[0].brokers.clone() {
             surveys.push(self.survey(flow, Some(broker)).await?);
@@ -153,22 +153,22 @@ impl Site {
         Ok(surveys)
     }
 
-    pub(super) async fn connection(&self, broker: Option<i32>) -> Result<BrokerConnection, Error> {
+    pub(crate) async fn connection(&self, broker: Option<i32>) -> Result<BrokerConnection, Error> {
         self.admin.connection(broker).await.context(self.name())
     }
 
     /// Returns the connection to a partition's leader.
-    pub(super) async fn leader_of(&self, view: &PartitionView) -> Result<BrokerConnection, Error> {
+    pub(crate) async fn leader_of(&self, view: &PartitionView) -> Result<BrokerConnection, Error> {
         self.connection(Some(self.known_leader(view)?)).await
     }
 
-    pub(super) fn known_leader(&self, view: &PartitionView) -> Result<i32, Error> {
+    pub(crate) fn known_leader(&self, view: &PartitionView) -> Result<i32, Error> {
         view.leader
             .ok_or_else(|| Error::new(format!("the partition has no leader in {}", self.name())))
     }
 
     /// Asks each leader about its partitions. `ask` answers in the order of the partitions.
-    pub(super) async fn ask_leaders<T>(
+    pub(crate) async fn ask_leaders<T>(
         &self,
         views: &[PartitionView],
         ask: impl AsyncFn(&BrokerConnection, &[PartitionView]) -> Result<Vec<Result<T, Error>>, Error>,
@@ -188,7 +188,7 @@ impl Site {
     }
 
     /// Changes a topic's role. The controller refuses a change that is based on a stale state.
-    pub(super) async fn set_state(&self, topic: &str, state: &MirrorState) -> Result<(), Error> {
+    pub(crate) async fn set_state(&self, topic: &str, state: &MirrorState) -> Result<(), Error> {
         self.alter(
             topic,
             vec![set(MIRROR_STATE, state)],
@@ -197,7 +197,7 @@ impl Site {
         .await
     }
 
-    pub(super) async fn alter(
+    pub(crate) async fn alter(
         &self,
         topic: &str,
         changes: Vec<AlterConfig>,
@@ -219,7 +219,7 @@ impl Site {
 }
 
 impl TopicView {
-    pub(super) fn new(topic: Arc<Topic>, configs: Configs) -> Result<Self, Error> {
+    pub(crate) fn new(topic: Arc<Topic>, configs: Configs) -> Result<Self, Error> {
         let state = configs
             .get(MIRROR_STATE)
             .map(|config| config.value.parse::<MirrorState>())
@@ -231,26 +231,26 @@ impl TopicView {
         })
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.topic.name
     }
 
-    pub(super) fn role(&self) -> Option<MirrorRole> {
+    pub(crate) fn role(&self) -> Option<MirrorRole> {
         self.state.as_ref().map(|state| state.role)
     }
 
-    pub(super) fn epoch(&self) -> i32 {
+    pub(crate) fn epoch(&self) -> i32 {
         self.state.as_ref().map_or(0, |state| state.epoch)
     }
 
-    pub(super) fn is_compacted(&self) -> bool {
+    pub(crate) fn is_compacted(&self) -> bool {
         self.configs
             .get("cleanup.policy")
             .is_some_and(|policy| policy.value.contains("compact"))
     }
 
     /// Returns a warning if compaction may remove tombstones during an outage of this length.
-    pub(super) fn outage_warning(&self, outage_ms: i64) -> Option<String> {
+    pub(crate) fn outage_warning(&self, outage_ms: i64) -> Option<String> {
         let kept_ms: i64 = self
             .configs
             .get("delete.retention.ms")?
@@ -264,7 +264,7 @@ impl TopicView {
         })
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionView> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionView> {
         self.topic.partitions.iter().map(|partition| PartitionView {
             name: TopicPartition {
                 topic: self.topic.name.clone(),
@@ -278,7 +278,7 @@ impl TopicView {
     }
 
     /// Returns a state for the topic in the other cluster, with this topic as its peer.
-    pub(super) fn as_peer(
+    pub(crate) fn as_peer(
         &self,
         site: &Site,
         survey: &Survey,
@@ -297,14 +297,14 @@ impl TopicView {
     }
 }
 
-pub(super) fn set(name: &str, value: impl ToString) -> AlterConfig {
+pub(crate) fn set(name: &str, value: impl ToString) -> AlterConfig {
     AlterConfig {
         name: name.to_owned(),
         change: ConfigChange::Set(value.to_string()),
     }
 }
 
-pub(super) fn unset(name: &str) -> AlterConfig {
+pub(crate) fn unset(name: &str) -> AlterConfig {
     AlterConfig {
         name: name.to_owned(),
         change: ConfigChange::Delete,
@@ -312,7 +312,7 @@ pub(super) fn unset(name: &str) -> AlterConfig {
 }
 
 /// Returns all answers, or the first error with its partition.
-pub(super) fn all_of<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, T>, Error> {
+pub(crate) fn all_of<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, T>, Error> {
     answers
         .into_iter()
         .map(|(name, answer)| answer.context(name.to_string()).map(|value| (name, value)))
@@ -321,7 +321,7 @@ pub(super) fn all_of<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, 
 
 /// Reads all settings of topics, or those named. It asks `broker`, or any broker. Settings without a value are left
 /// out.
-pub(super) async fn describe(
+pub(crate) async fn describe(
     site: &Site,
     broker: Option<i32>,
     topics: &[&str],
@@ -366,7 +366,7 @@ pub(super) async fn describe(
     Ok(described)
 }
 
-pub(super) async fn describe_one(site: &Site, topic: &str) -> Result<Configs, Error> {
+pub(crate) async fn describe_one(site: &Site, topic: &str) -> Result<Configs, Error> {
     describe(site, None, &[topic], None)
         .await?
         .remove(topic)

@@ -14,15 +14,15 @@ use klamm_client::TopicPartition;
 use klamm_metadata::mirror_state::MirrorRole;
 use tokio::time::sleep;
 
-use super::Mirror;
-use super::error::{Context, Error};
-use super::limits::CONCURRENCY_MAX;
-use super::plan::Removals;
-use super::plan::{Pair, Step, Surveys};
 use super::promote::retry;
-use super::requests::Bound;
-use super::site::all_of;
-use super::topics::subject;
+use crate::Mirror;
+use crate::cluster::requests::Bound;
+use crate::cluster::site::all_of;
+use crate::error::{Context, Error};
+use crate::limits::CONCURRENCY_MAX;
+use crate::plan::Removals;
+use crate::plan::{Pair, Step, Surveys};
+use crate::replication::topics::subject;
 
 /// Apache Kafka does not report when the appends from before a fence are committed. This wait is
 /// ample.
@@ -31,7 +31,7 @@ const FENCE_SETTLING: Duration = Duration::from_secs(1);
 impl Mirror {
     /// Copies all that the source has. It is fenced only once the copy is close, to keep the outage short. Returns
     /// the surveys from after the fence. Failures that do not stop a promotion are added to `problems`.
-    pub(super) async fn drain(
+    pub(crate) async fn drain(
         self: &Arc<Self>,
         surveys: &Surveys,
         timeout: Duration,
@@ -118,7 +118,7 @@ impl Mirror {
         Ok(pairs)
     }
 
-    pub(super) async fn fence_sources(&self, surveys: &Surveys) -> Result<(), Error> {
+    pub(crate) async fn fence_sources(&self, surveys: &Surveys) -> Result<(), Error> {
         let copies = surveys
             .target
             .topics

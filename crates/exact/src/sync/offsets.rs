@@ -14,14 +14,14 @@ use klamm_client::{GroupOffset, TopicPartition};
 use klamm_protocol::Uuid;
 use tokio::time::{Instant, sleep};
 
-use super::Mirror;
-use super::error::{Context, Error};
-use super::groups::{Commit, Offsets};
-use super::limits::{CONCURRENCY_MAX, OFFSETS_RECHECK};
-use super::site::PartitionView;
+use crate::Mirror;
+use crate::cluster::groups::{Commit, Offsets};
+use crate::cluster::site::PartitionView;
+use crate::error::{Context, Error};
+use crate::limits::{CONCURRENCY_MAX, OFFSETS_RECHECK};
 
 /// Copies with their committed ends.
-pub(super) type Ends = BTreeMap<TopicPartition, (PartitionView, i64)>;
+pub(crate) type Ends = BTreeMap<TopicPartition, (PartitionView, i64)>;
 
 #[derive(Default)]
 struct FollowedGroup {
@@ -42,7 +42,7 @@ struct SourceOffset {
 }
 
 impl Mirror {
-    pub(super) async fn follow_offsets(&self) -> Infallible {
+    pub(crate) async fn follow_offsets(&self) -> Infallible {
         let mut groups = BTreeMap::new();
         let mut list_at = Instant::now();
         loop {
@@ -65,7 +65,7 @@ impl Mirror {
         }
     }
 
-    pub(super) fn ends(&self) -> Ends {
+    pub(crate) fn ends(&self) -> Ends {
         let all = self.progress.all().into_iter();
         all.filter_map(|(route, standing)| {
             Some((route.name().clone(), (route.copy, standing.end_offset?)))
@@ -210,7 +210,7 @@ impl Mirror {
     }
 
     /// Copies all offsets once, those of transactions that have just ended included.
-    pub(super) async fn copy_offsets(
+    pub(crate) async fn copy_offsets(
         &self,
         source_brokers: &[i32],
         ends: &Ends,
@@ -253,7 +253,7 @@ impl Mirror {
     }
 
     /// Sets the target's offsets that lie beyond these ends back to them. They would skip the records to come.
-    pub(super) async fn pull_back_offsets(
+    pub(crate) async fn pull_back_offsets(
         &self,
         target_brokers: &[i32],
         ends: &Ends,

@@ -13,29 +13,29 @@ use klamm_protocol::Uuid;
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::{Codec, MirrorAction, MirrorWrite};
 
-use super::batches::{self, Run};
-use super::error::Error;
-use super::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS};
-use super::plan::Removals;
-use super::progress::{AppendStats, Route};
 use super::window::{Backlog, Plan, Sample, Window};
+use crate::cluster::batches::{self, Run};
+use crate::error::Error;
+use crate::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS};
+use crate::plan::Removals;
+use crate::progress::{AppendStats, Route};
 
 /// The log start offset of an append that deletes no records.
 const KEEP_LOG_START: i64 = -1;
 
 /// The position of one partition in a session.
-pub(super) struct Cursor<'r> {
-    pub(super) route: &'r Route,
+pub(crate) struct Cursor<'r> {
+    pub(crate) route: &'r Route,
     /// The copy's log start and log end once the appends in flight are done.
-    pub(super) log_start_offset: i64,
-    pub(super) end_offset: i64,
+    pub(crate) log_start_offset: i64,
+    pub(crate) end_offset: i64,
     /// Beyond the copy's end if the source has deleted the records in between.
-    pub(super) fetch_offset: i64,
+    pub(crate) fetch_offset: i64,
     /// The transactions that are open in the copy before such a gap.
-    pub(super) lost: Vec<ProducerState>,
+    pub(crate) lost: Vec<ProducerState>,
     /// The source's end, as it was last seen.
-    pub(super) high_watermark: i64,
-    pub(super) sample: Option<Sample>,
+    pub(crate) high_watermark: i64,
+    pub(crate) sample: Option<Sample>,
 }
 
 impl Cursor<'_> {
@@ -46,7 +46,7 @@ impl Cursor<'_> {
 
 /// What a fetch is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// New batches of partitions that may have none.
     Follow,
     /// A share of the partitions that are behind.
@@ -56,12 +56,12 @@ pub(super) enum Purpose {
 }
 
 /// An encoded append to one partition.
-pub(super) struct Append {
-    pub(super) bytes: Vec<u8>,
-    pub(super) copied: AppendStats,
+pub(crate) struct Append {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) copied: AppendStats,
 }
 
-pub(super) struct FetchSession<'r> {
+pub(crate) struct FetchSession<'r> {
     cursors: Vec<Cursor<'r>>,
     by_id: BTreeMap<(Uuid, i32), usize>,
     /// The cursors that have moved since the last request.
@@ -71,13 +71,13 @@ pub(super) struct FetchSession<'r> {
     epoch: i32,
     /// The cursor that a full fetch begins with, so that no partition starves.
     first: usize,
-    pub(super) window: Window,
+    pub(crate) window: Window,
     removals: Removals,
 }
 
 impl<'r> FetchSession<'r> {
     /// Begins a session that replaces the broker's session `old_id`.
-    pub(super) fn new(cursors: Vec<Cursor<'r>>, old_id: i32, removals: Removals) -> Self {
+    pub(crate) fn new(cursors: Vec<Cursor<'r>>, old_id: i32, removals: Removals) -> Self {
         let ids = cursors
             .iter()
             .map(|cursor| (cursor.route.source.topic_id, cursor.route.name().partition));
@@ -94,7 +94,7 @@ impl<'r> FetchSession<'r> {
         }
     }
 
-    pub(super) fn request(&mut self) -> Fetch<'r> {
+    pub(crate) fn request(&mut self) -> Fetch<'r> {
         let mut listed = std::mem::take(&mut self.moved);
         if self.epoch == 0 {
             listed = self.in_turn().collect();
@@ -114,7 +114,7 @@ impl<'r> FetchSession<'r> {
     }
 
     /// Notes the answer to [`request`](Self::request).
-    pub(super) fn answered(&mut self, session_id: i32) {
+    pub(crate) fn answered(&mut self, session_id: i32) {
         self.id = session_id;
         self.epoch = if session_id == 0 {
             0
@@ -124,7 +124,7 @@ impl<'r> FetchSession<'r> {
     }
 
     /// Divides the backlog among several fetches. `None` if [`request`](Self::request) is next.
-    pub(super) fn plan(&self, fetches_max: usize) -> Option<Plan> {
+    pub(crate) fn plan(&self, fetches_max: usize) -> Option<Plan> {
         let behind = self.in_turn().filter(|at| self.cursors[*at].is_behind());
         let backlogs = behind.map(|at| {
             let cursor = &self.cursors[at];
@@ -139,7 +139,7 @@ impl<'r> FetchSession<'r> {
 
     /// Returns the fetches of a plan, which together name every partition. Their answers must be taken in this
     /// order. None of them waits for batches, since the round would wait too.
-    pub(super) fn spread(&mut self, plan: &Plan) -> Vec<(Fetch<'r>, Purpose)> {
+    pub(crate) fn spread(&mut self, plan: &Plan) -> Vec<(Fetch<'r>, Purpose)> {
         // The broker does not see these fetches in its session, so the next request lists all partitions.
         self.epoch = 0;
         self.moved.clear();
@@ -177,19 +177,19 @@ impl<'r> FetchSession<'r> {
         route.source.fetch_from(cursor.fetch_offset)
     }
 
-    pub(super) fn routes(&self) -> impl Iterator<Item = &'r Route> {
+    pub(crate) fn routes(&self) -> impl Iterator<Item = &'r Route> {
         self.cursors.iter().map(|cursor| cursor.route)
     }
 
     /// Returns the number and the route of an answered partition.
-    pub(super) fn find(&self, topic_id: Uuid, partition: i32) -> Option<(usize, &'r Route)> {
+    pub(crate) fn find(&self, topic_id: Uuid, partition: i32) -> Option<(usize, &'r Route)> {
         self.by_id
             .get(&(topic_id, partition))
             .map(|at| (*at, self.cursors[*at].route))
     }
 
     /// Returns the batches of a partition's answer that continue its copy.
-    pub(super) fn continuation<'b>(
+    pub(crate) fn continuation<'b>(
         &self,
         at: usize,
         bytes: &'b [u8],
@@ -205,7 +205,7 @@ impl<'r> FetchSession<'r> {
 
     /// Returns the append that follows from a partition's answer, and moves its cursor `at` past it. `None` if the
     /// copy needs no change.
-    pub(super) fn take(
+    pub(crate) fn take(
         &mut self,
         at: usize,
         data: &FetchedPartition,

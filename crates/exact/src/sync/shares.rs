@@ -13,32 +13,32 @@ use klamm_client::{AdminError, ErrorCode, TopicPartition};
 use klamm_operations::shares::{self, Carried, Destination, PartitionState, States};
 use tokio::time::sleep;
 
-use super::Mirror;
-use super::error::{Context, Error};
-use super::groups::{Commit, Group};
-use super::limits::SHARES_INTERVAL_MIN;
 use super::offsets::Ends;
-use super::site::{PartitionView, Site};
+use crate::Mirror;
+use crate::cluster::groups::{Commit, Group};
+use crate::cluster::site::{PartitionView, Site};
+use crate::error::{Context, Error};
+use crate::limits::SHARES_INTERVAL_MIN;
 
 /// A group's states as the source last had them.
 type SourceStates = BTreeMap<TopicPartition, Carried>;
 
 /// How a group's state in a copy differs from that in its source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Gap {
+pub(crate) struct Gap {
     /// The finished records that the target would deliver again, and that a mirror can tell it of.
-    pub(super) missing: i64,
+    pub(crate) missing: i64,
     /// Those, and the ones that the source counts without naming them.
-    pub(super) repeated: i64,
-    pub(super) is_copied: bool,
+    pub(crate) repeated: i64,
+    pub(crate) is_copied: bool,
     /// Whether the target has finished records that the source has not.
-    pub(super) is_ahead: bool,
+    pub(crate) is_ahead: bool,
     /// Whether a write would bring the target closer to the source.
     is_behind: bool,
 }
 
 impl Gap {
-    pub(super) fn of(
+    pub(crate) fn of(
         source: &PartitionState,
         copy: Option<&PartitionState>,
         end_offset: i64,
@@ -70,7 +70,7 @@ impl Gap {
 
 impl Site {
     /// Returns a share group's state in these partitions; none if this principal may not describe the group.
-    pub(super) async fn share_states(
+    pub(crate) async fn share_states(
         &self,
         group: &str,
         is_wanted: impl Fn(&TopicPartition) -> bool,
@@ -98,7 +98,7 @@ impl Site {
 }
 
 impl Mirror {
-    pub(super) async fn follow_share_groups(&self) -> Infallible {
+    pub(crate) async fn follow_share_groups(&self) -> Infallible {
         let mut seen = BTreeMap::new();
         loop {
             sleep(self.flow.settings.offsets_interval.max(SHARES_INTERVAL_MIN)).await;
@@ -128,7 +128,7 @@ impl Mirror {
     }
 
     /// Copies the states of the share groups among these once.
-    pub(super) async fn copy_share_groups(
+    pub(crate) async fn copy_share_groups(
         &self,
         groups: &[Group],
         ends: &Ends,
@@ -182,7 +182,7 @@ impl Mirror {
     }
 
     /// Cuts a group's states on the target back to these ends. They would skip the records to come.
-    pub(super) async fn pull_back_share_group(
+    pub(crate) async fn pull_back_share_group(
         &self,
         group: &str,
         ends: &Ends,
@@ -208,7 +208,7 @@ impl Mirror {
     }
 
     /// Compares a share group in each of its partitions that has one of these ends.
-    pub(super) async fn share_gaps(
+    pub(crate) async fn share_gaps(
         &self,
         group: &str,
         end_of: &dyn Fn(&TopicPartition) -> Option<i64>,

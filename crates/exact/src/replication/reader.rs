@@ -9,24 +9,24 @@ use klamm_client::BrokerConnection;
 use klamm_client::unstable::Nearby;
 use tokio::time::{Instant, sleep_until};
 
-use super::limits::{FOLLOWER_GRACE, FOLLOWER_PAUSE, FOLLOWER_SESSION};
-use super::site::Site;
 use super::spread::Spares;
+use crate::cluster::site::Site;
+use crate::limits::{FOLLOWER_GRACE, FOLLOWER_PAUSE, FOLLOWER_SESSION};
 
 /// The choice of one lane, which outlasts its sessions.
-pub(super) struct Reader {
+pub(crate) struct Reader {
     nearby: Option<Nearby>,
     /// A follower may lag or lack what its leader has, so the leader is read for a while after any failure.
     leader_until: Option<Instant>,
     /// The end of the present session, if it reads a follower.
     follower_until: Option<Instant>,
     /// The fetch session at the broker that was read last, or 0.
-    pub(super) session_id: i32,
-    pub(super) spares: Spares,
+    pub(crate) session_id: i32,
+    pub(crate) spares: Spares,
 }
 
 impl Reader {
-    pub(super) fn new(nearby: Option<Nearby>) -> Self {
+    pub(crate) fn new(nearby: Option<Nearby>) -> Self {
         Self {
             nearby,
             leader_until: None,
@@ -37,7 +37,7 @@ impl Reader {
     }
 
     /// Returns the connection for the next session, and the rack to name in its fetches.
-    pub(super) async fn choose(
+    pub(crate) async fn choose(
         &mut self,
         source: &Site,
         (leader_id, leader): (Option<i32>, &BrokerConnection),
@@ -80,19 +80,19 @@ impl Reader {
     }
 
     /// Notes that a fetch, or a partition in it, has failed.
-    pub(super) fn failed(&mut self) {
+    pub(crate) fn failed(&mut self) {
         if self.nearby.is_some() && self.leader_until.is_none() {
             self.leader_until = Some(Instant::now() + FOLLOWER_PAUSE);
             self.session_id = 0;
         }
     }
 
-    pub(super) fn reads_follower(&self) -> bool {
+    pub(crate) fn reads_follower(&self) -> bool {
         self.follower_until.is_some()
     }
 
     /// Waits until the follower's answer is overdue; never returns while the leader is read.
-    pub(super) async fn overdue(&self) {
+    pub(crate) async fn overdue(&self) {
         match self.follower_until {
             Some(until) => sleep_until(until.max(Instant::now()) + FOLLOWER_GRACE).await,
             None => pending().await,
@@ -100,7 +100,7 @@ impl Reader {
     }
 
     /// Returns when the session has to end, so that the follower is tried again or checked.
-    pub(super) fn session_end(&self) -> Option<Instant> {
+    pub(crate) fn session_end(&self) -> Option<Instant> {
         self.leader_until.or(self.follower_until)
     }
 }

@@ -8,11 +8,11 @@ use std::hash::{BuildHasher, RandomState};
 
 use klamm_records::{AnyBatch, DecompressLimits, EndTxnMarker, RecordError};
 
-use super::limits::LEFTOVER_KEYS_MAX;
+use crate::limits::LEFTOVER_KEYS_MAX;
 
 /// The part of a copy's batch that the source also has.
 #[derive(Clone, Copy)]
-pub(super) enum InSource<'a> {
+pub(crate) enum InSource<'a> {
     All,
     Nothing,
     /// The records of this batch of the source.
@@ -29,7 +29,7 @@ struct LatestRecord {
 
 /// Takes the batches of one partition's copy, in order.
 #[derive(Default)]
-pub(super) struct Leftovers {
+pub(crate) struct Leftovers {
     hasher: RandomState,
     /// By the hash of the key: the offset of a committed record that only the copy has, and that nothing has replaced.
     alive: HashMap<u64, i64>,
@@ -41,7 +41,7 @@ pub(super) struct Leftovers {
 
 impl Leftovers {
     /// Notes the keys of the copy's next batch. `shared` says which of its records the source has too.
-    pub(super) fn take(
+    pub(crate) fn take(
         &mut self,
         batch: &AnyBatch<'_>,
         shared: InSource<'_>,
@@ -139,7 +139,7 @@ impl Leftovers {
     }
 
     /// Returns a sentence if the copy has keys that its source lacks, or may have.
-    pub(super) fn verdict(&self) -> Option<String> {
+    pub(crate) fn verdict(&self) -> Option<String> {
         if let Some(offset) = self.given_up_at {
             return Some(format!(
                 "up to offset {offset}, the source has compacted more than {LEFTOVER_KEYS_MAX} keys that the copy \

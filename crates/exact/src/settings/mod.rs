@@ -1,6 +1,9 @@
 //! The settings of a mirror: what it copies, between which clusters, and how often it looks for
 //! changes.
 
+pub(crate) mod bandwidth;
+pub(crate) mod filter;
+
 use std::fmt;
 use std::time::Duration;
 

@@ -10,7 +10,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::limits::{
+use crate::limits::{
     FETCH_BYTES_MAX, FETCH_BYTES_MIN, FETCH_TIME_MAX, SPREAD_FETCH_BYTES_MIN, SPREAD_FETCHES_MAX,
 };
 
@@ -22,7 +22,7 @@ const OVERLAP_DIVISOR: usize = 16;
 const WASTE_DIVISOR: usize = 4;
 
 /// The size of a lane's rounds. It grows while the line keeps up.
-pub(super) struct Window {
+pub(crate) struct Window {
     bytes: i32,
     guesses_max: usize,
     /// Whether the last round has brought enough to divide the next.
@@ -31,51 +31,51 @@ pub(super) struct Window {
 
 /// The batches that a partition has last answered with. There is at least one.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sample {
-    pub(super) bytes: usize,
-    pub(super) batches: usize,
-    pub(super) offsets: i64,
+pub(crate) struct Sample {
+    pub(crate) bytes: usize,
+    pub(crate) batches: usize,
+    pub(crate) offsets: i64,
 }
 
 /// The offsets that the source has, and that are not fetched yet.
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     /// The partition's number in its session.
-    pub(super) at: usize,
-    pub(super) offsets: Range<i64>,
-    pub(super) sample: Option<Sample>,
+    pub(crate) at: usize,
+    pub(crate) offsets: Range<i64>,
+    pub(crate) sample: Option<Sample>,
 }
 
 /// The fetches that a backlog is divided among.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     /// The partitions of each fetch that continues where the last one has ended.
-    pub(super) shares: Vec<Vec<usize>>,
+    pub(crate) shares: Vec<Vec<usize>>,
     /// One further fetch each. Those of a partition are in the order of their offsets.
-    pub(super) guesses: Vec<Guess>,
-    pub(super) fetch_bytes: i32,
+    pub(crate) guesses: Vec<Guess>,
+    pub(crate) fetch_bytes: i32,
 }
 
 /// A fetch ahead of a partition's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Guess {
-    pub(super) at: usize,
-    pub(super) offset: i64,
+pub(crate) struct Guess {
+    pub(crate) at: usize,
+    pub(crate) offset: i64,
 }
 
 /// What the fetches of a round have brought.
 #[derive(Default)]
-pub(super) struct Harvest {
-    pub(super) fetches: usize,
+pub(crate) struct Harvest {
+    pub(crate) fetches: usize,
     /// The bytes that are appended.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
     /// The bytes of guesses that overlapped, or left a gap.
-    pub(super) dropped_bytes: usize,
+    pub(crate) dropped_bytes: usize,
     /// A share of the backlog has brought nothing. The source may need a fetch that waits, as for its tier.
-    pub(super) has_empty_share: bool,
+    pub(crate) has_empty_share: bool,
 }
 
 impl Window {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             bytes: FETCH_BYTES_MIN,
             guesses_max: SPREAD_FETCHES_MAX - 1,
@@ -84,12 +84,12 @@ impl Window {
     }
 
     /// Returns the size of a fetch that makes up a round alone.
-    pub(super) fn fetch_bytes(&self) -> i32 {
+    pub(crate) fn fetch_bytes(&self) -> i32 {
         self.bytes.min(FETCH_BYTES_MAX)
     }
 
     /// Divides the backlogs among at most `fetches_max` fetches. `None` if one fetch does as well.
-    pub(super) fn plan(
+    pub(crate) fn plan(
         &self,
         backlogs: impl Iterator<Item = Backlog>,
         fetches_max: usize,
@@ -130,7 +130,7 @@ impl Window {
     }
 
     /// Notes the end of a round. `took` includes its wait for the target and for bandwidth.
-    pub(super) fn end_round(&mut self, harvest: &Harvest, took: Duration) {
+    pub(crate) fn end_round(&mut self, harvest: &Harvest, took: Duration) {
         if took > FETCH_TIME_MAX {
             let asked_max = FETCH_BYTES_MAX * harvest.fetches as i32;
             self.bytes = (self.bytes.min(asked_max) / 2).max(FETCH_BYTES_MIN);
@@ -150,7 +150,7 @@ impl Window {
 }
 
 impl Plan {
-    pub(super) fn fetches(&self) -> usize {
+    pub(crate) fn fetches(&self) -> usize {
         self.shares.len() + self.guesses.len()
     }
 }

@@ -11,19 +11,19 @@ use klamm_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 use klamm_protocol::{ErrorCode, Uuid};
 use parking_lot::Mutex;
 
-use super::Mirror;
-use super::error::{Context, Error};
-use super::plan::Surveys;
-use super::settings::FOLLOW_DELETION;
-use super::site::{Survey, TopicView};
+use crate::Mirror;
+use crate::cluster::site::{Survey, TopicView};
+use crate::error::{Context, Error};
+use crate::plan::Surveys;
+use crate::settings::FOLLOW_DELETION;
 
 /// For each copy, the ids of the source's topics when its own source was last among them. A cluster that lost
 /// its disks may return with its cluster id, but with none of these.
 #[derive(Default)]
-pub(super) struct Witnesses(Mutex<BTreeMap<Uuid, Arc<BTreeSet<Uuid>>>>);
+pub(crate) struct Witnesses(Mutex<BTreeMap<Uuid, Arc<BTreeSet<Uuid>>>>);
 
 impl Witnesses {
-    pub(super) fn note(&self, surveys: &Surveys) {
+    pub(crate) fn note(&self, surveys: &Surveys) {
         let mut witnesses = self.0.lock();
         witnesses.retain(|copy, _| surveys.target.topic_ids.contains(copy));
         let copies = surveys
@@ -43,7 +43,7 @@ impl Witnesses {
 }
 
 impl Mirror {
-    pub(super) async fn delete_copy(
+    pub(crate) async fn delete_copy(
         &self,
         surveys: &Surveys,
         copy: &TopicView,
@@ -62,7 +62,7 @@ impl Mirror {
         self.remove_copy(copy).await
     }
 
-    pub(super) async fn remove_copy(&self, copy: &TopicView) -> Result<(), Error> {
+    pub(crate) async fn remove_copy(&self, copy: &TopicView) -> Result<(), Error> {
         // The leaders confirm that it is still a copy, and the id spares a successor of the same name.
         let views: Vec<_> = copy.partitions().collect();
         self.target.probe_all(&views).await?;
