@@ -166,11 +166,11 @@ impl Destination {
         ConfigDef::new()
             .define(text(
                 NAME,
-                "The copy that this connector is a part of; klamm database copy sets it.",
+                "The database copy that this connector belongs to; klamm database copy sets it.",
             ))
             .define(text(
                 ID,
-                "Tells the copy's tables from those of an earlier one with its name.",
+                "Distinguishes the copy's tables from those of an earlier copy with the same name.",
             ))
             .define(text(
                 HOME,
@@ -179,7 +179,7 @@ impl Destination {
             .define(
                 Setting::list(STARTS)
                     .default("")
-                    .doc("The tables that were made again, as TOPIC:TOPIC_ID:OFFSET."),
+                    .doc("The tables that were recreated, as TOPIC:TOPIC_ID:OFFSET."),
             )
     }
 
@@ -260,7 +260,7 @@ impl Destination {
     pub fn key_in(&self, table: &str, topic: &str, mark: &str) -> Result<Option<u32>, Error> {
         if !mark.starts_with(&self.owner(topic)) {
             return Err(Error::new(format!(
-                "the target has a table {table} that this copy has not made for {topic}; rename or drop it"
+                "the target has a table {table} that this copy did not create for {topic}; rename or drop it"
             )));
         }
         let key = mark.strip_prefix(&self.mark_before_key(topic));

@@ -87,7 +87,7 @@ pub fn read(field: Typed<'_>) -> Result<Option<Logical>, Error> {
         convert(field, kind, form)
     };
     let value =
-        value.ok_or_else(|| Error::data(format!("a field is no valid io.debezium.{name}")))?;
+        value.ok_or_else(|| Error::data(format!("a field is not a valid io.debezium.{name}")))?;
     Ok(Some(Logical { kind, form, value }))
 }
 

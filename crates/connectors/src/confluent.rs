@@ -78,7 +78,7 @@ pub(crate) const JDBC_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["trim.sensitive.log"],
         Exposes,
-        "an error may quote a value",
+        "error messages may contain values",
     )
     .unless_is(&["false"]),
     NameRule::ignored(&["date.timezone"], Misleads, "a date is stored as it is")
@@ -116,8 +116,12 @@ pub(crate) const S3_SINK: &[NameRule] = &[
     ),
     NameRule::ignored(&["storage.class"], Misleads, REMOVE)
         .unless_is(&["io.confluent.connect.s3.storage.S3Storage"]),
-    NameRule::ignored(&["schema.compatibility"], Misleads, "a file has all fields of the earlier ones")
-        .unless_is(&["NONE", "BACKWARD", "FULL"]),
+    NameRule::ignored(
+        &["schema.compatibility"],
+        Misleads,
+        "a file has all fields of the earlier ones",
+    )
+    .unless_is(&["NONE", "BACKWARD", "FULL"]),
     NameRule::ignored(
         &["s3.ssea.name", "s3.sse.*"],
         Exposes,
@@ -141,7 +145,8 @@ pub(crate) const S3_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["s3.credentials.provider.*"],
         Misleads,
-        "Klamm runs no Java classes. It has AWS's default chain and Confluent's AwsAssumeRoleCredentialsProvider",
+        "Klamm cannot run Java classes. It supports AWS's default chain and Confluent's \
+         AwsAssumeRoleCredentialsProvider",
     )
     .unless_is(&[
         ASSUME_ROLE,
@@ -149,11 +154,19 @@ pub(crate) const S3_SINK: &[NameRule] = &[
         "com.amazonaws.auth.EnvironmentVariableCredentialsProvider",
         "software.amazon.awssdk.auth.credentials.DefaultCredentialsProvider",
     ]),
-    NameRule::ignored(&["store.kafka.keys", "store.kafka.headers"], Misleads, "only values are stored")
-        .unless_is(&["false"]),
+    NameRule::ignored(
+        &["store.kafka.keys", "store.kafka.headers"],
+        Misleads,
+        "only values are stored",
+    )
+    .unless_is(&["false"]),
     NameRule::ignored(&["mode"], Misleads, "only values are stored").unless_is(&["GENERIC"]),
-    NameRule::ignored(&["format.json.schema.enable"], Misleads, "JSON is written without its schema")
-        .unless_is(&["false"]),
+    NameRule::ignored(
+        &["format.json.schema.enable"],
+        Misleads,
+        "JSON is written without its schema",
+    )
+    .unless_is(&["false"]),
     NameRule::ignored(&["directory.delim"], Misleads, REMOVE).unless_is(&["/"]),
     NameRule::ignored(&["s3.schema.partition.affix.type"], Misleads, REMOVE).unless_is(&["NONE"]),
     NameRule::ignored(&["s3.object.tagging"], Misleads, REMOVE).unless_is(&["false"]),
@@ -220,12 +233,12 @@ pub(crate) const ELASTICSEARCH_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["elastic.https.*"],
         Misleads,
-        "name the authorities in connection.ca.file; client certificates are not supported",
+        "specify the CA certificates in connection.ca.file; client certificates are not supported",
     ),
     NameRule::ignored(
         &["proxy.*"],
         Misleads,
-        "give the worker the variable HTTPS_PROXY",
+        "set HTTPS_PROXY in the worker's environment",
     ),
     NameRule::ignored(&["kerberos.*"], Misleads, REMOVE),
 ];

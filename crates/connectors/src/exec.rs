@@ -44,7 +44,7 @@ impl Reader for ExecSource {
                 Setting::long("poll.interval.ms")
                     .optional()
                     .at_least(1)
-                    .doc("Pause before the command runs again."),
+                    .doc("Delay before the command runs again."),
             )
             .define(
                 Setting::string("offset.field")

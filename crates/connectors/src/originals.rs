@@ -31,7 +31,7 @@ pub(crate) const NONE: &[NameRule] = &[];
 const JDBC_PARAMETERS: NameRule = NameRule::ignored(
     &["connection.url"],
     Misleads,
-    "its parameters of JDBC for the schema or for TLS are read only under the class names of Confluent's connectors",
+    "its JDBC parameters for the schema or TLS are read only under the class names of Confluent's connectors",
 )
 .unless(|url, _| {
     let is_of_jdbc = |parameter: &str| {
@@ -152,7 +152,7 @@ pub(crate) const DEBEZIUM_JDBC_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["table.name.format"],
         Misleads,
-        "its present name is collection.name.format",
+        "its current name is collection.name.format",
     ),
     NameRule::ignored(
         &[
@@ -187,7 +187,7 @@ pub(crate) const OBJECT_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["partition.time.format"],
         Misleads,
-        "Y is the year of the week, which files the last days of December under the next year; write y",
+        "Y is the year of the week, which puts the last days of December in the next year; write y",
     )
     .unless(|pattern, _| {
         let letters: String = pattern.split('\'').step_by(2).collect();
@@ -199,7 +199,11 @@ pub(crate) const OBJECT_SINK: &[NameRule] = &[
         "make that encryption the default of the bucket, and remove the setting",
     ),
     NameRule::ignored(&["format.class"], Misleads, "use format"),
-    NameRule::ignored(&["s3.bucket.name", "topics.dir"], Misleads, "make it a part of store.url"),
+    NameRule::ignored(
+        &["s3.bucket.name", "topics.dir"],
+        Misleads,
+        "make it a part of store.url",
+    ),
     NameRule::ignored(
         &[
             "partitioner.class",
@@ -212,11 +216,24 @@ pub(crate) const OBJECT_SINK: &[NameRule] = &[
         "use partition.fields, partition.time.format and partition.time.field",
     )
     .unless_is(&["io.confluent.connect.storage.partitioner.DefaultPartitioner"]),
-    NameRule::ignored(&["timestamp.extractor"], Misleads, "use partition.time.field").unless_is(&["Record"]),
-    NameRule::ignored(&["store.kafka.keys", "store.kafka.headers"], Misleads, "only values are stored")
-        .unless_is(&["false"]),
+    NameRule::ignored(
+        &["timestamp.extractor"],
+        Misleads,
+        "use partition.time.field",
+    )
+    .unless_is(&["Record"]),
+    NameRule::ignored(
+        &["store.kafka.keys", "store.kafka.headers"],
+        Misleads,
+        "only values are stored",
+    )
+    .unless_is(&["false"]),
     NameRule::ignored(&["s3.compression.type"], Misleads, REMOVE).unless_is(&["none"]),
-    NameRule::ignored(&["directory.delim", "file.delim", "s3.acl.canned"], Misleads, REMOVE),
+    NameRule::ignored(
+        &["directory.delim", "file.delim", "s3.acl.canned"],
+        Misleads,
+        REMOVE,
+    ),
 ];
 
 pub(crate) const SEARCH_SINK: &[NameRule] = &[

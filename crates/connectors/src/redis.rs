@@ -52,7 +52,7 @@ impl Writer for RedisSink {
             .define(
                 Setting::string("connection.ca.file")
                     .optional()
-                    .doc("PEM file of the authorities to trust."),
+                    .doc("PEM file of trusted CA certificates."),
             )
             .define(
                 Setting::string("redis.type")
@@ -85,7 +85,7 @@ impl Writer for RedisSink {
         let info = url
             .replacen("rediss://", "redis://", 1)
             .into_connection_info()
-            .context("connection.url is no Redis URL")?;
+            .context("connection.url is not a Redis URL")?;
         let ConnectionAddr::Tcp(host, port) = info.addr().clone() else {
             return Err(Error::config("connection.url must name a host"));
         };
@@ -248,7 +248,7 @@ impl RedisSink {
             .find(|(_, found)| found != wanted && found != "none")
         {
             Some((key, found)) => Err(Error::data(format!(
-                "the key {key} holds a {found} and no {wanted}"
+                "the key {key} holds a {found}, not a {wanted}"
             ))),
             None => Ok(()),
         }

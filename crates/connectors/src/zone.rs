@@ -28,7 +28,7 @@ impl Zone {
         let zone = TimeZone::get(&name).ok().or_else(|| fixed(&name));
         let unknown = || {
             Error::config(format!(
-                "{setting} names no time zone that this machine knows; is tzdata installed?"
+                "{setting} is not a time zone known to this machine; is tzdata installed?"
             ))
         };
         zone.map(|zone| Self(Some(zone))).ok_or_else(unknown)

@@ -113,7 +113,8 @@ impl From<ConsumeError> for Error {
                 partition,
                 code: ErrorCode::OFFSET_OUT_OF_RANGE,
             } => Self::Failed(format!(
-                "{partition}: records were deleted before they were copied; a later --from keeps ahead of retention"
+                "{partition}: records were deleted before they were copied; use a later --from to stay \
+                 ahead of retention"
             )),
             other => Self::Consume(other),
         }

@@ -296,7 +296,8 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
 
         if has_odd_placement && !route.has_placed_keys {
             (self.notify)(&format!(
-                "the source's keys are not placed as producers do by default, as after partitions were added. The copy \
+                "the source's keys do not follow the default partitioning, for example because partitions were \
+                 added. The copy \
                  has them in the same partitions; --partitioner {} merges each key into one, by timestamp",
                 self.partitioner()
             ));
@@ -306,8 +307,8 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
         }
         if let count @ 1.. = self.schemas.unknown_count() {
             (self.notify)(&format!(
-                "keys and values that seem to name a schema which the source's registry lacks, or which they do not \
-                 fit, were copied as they are: {count}"
+                "keys and values that seem to reference a schema which is not in the source's registry, or which \
+                 they do not match, were copied unchanged: {count}"
             ));
         }
         Ok(())
@@ -334,7 +335,7 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
             self.options.partitioner.is_none() && !self.sample.placement.proves(self.partitioner());
         if is_guessed && self.sample.has_keys && self.target.partition_count > 1 {
             (self.notify)(
-                "the source did not show its producers' partitioner, so keys are placed as Java's client does it; \
+                "the source's partitioner could not be detected, so keys are partitioned as by the Java client; \
                  if librdkafka will write to the copy, create it with --partitioner crc32",
             );
         }

@@ -88,7 +88,8 @@ impl Schemas {
                 (None, false) => Ok(Self::WithoutRegistry(cluster)),
                 (Some(id), true) => {
                     notify(&format!(
-                        "the records name schema {id}, and {cluster} has no known registry; they keep their ids, and {} gets no subject",
+                        "the records name schema {id}, and {cluster} has no known registry; they keep their ids, \
+                         and no subject is registered for {}",
                         destination.topic
                     ));
                     Ok(Self::Ignored)
@@ -379,7 +380,7 @@ impl Carrier {
             named.max_by_key(|(subject, _)| (*subject == usual, self.renamed(subject) != *subject));
 
         let (subject, version) = best.ok_or_else(|| {
-            RegistryError::Schema("no subject that you may see has it".to_owned())
+            RegistryError::Schema("no subject that is visible to you has it".to_owned())
         })?;
         self.from.version(subject, version as i32).await
     }
@@ -521,12 +522,12 @@ fn if_found<T>(answer: Result<T, RegistryError>) -> Result<Option<T>, RegistryEr
 }
 
 fn cannot_carry(what: &str) -> String {
-    format!("cannot carry {what} over (--no-schemas copies the bytes as they are)")
+    format!("cannot copy {what} (--no-schemas copies the bytes as they are)")
 }
 
 fn lacks_registry(id: SchemaId, cluster: &str) -> Error {
     Error::Failed(format!(
         "the records name schema {id}, which means something else in another cluster, and {cluster} has no known \
-         registry; name it, or copy the bytes as they are with --no-schemas"
+         registry; specify it, or copy the bytes as they are with --no-schemas"
     ))
 }

@@ -123,7 +123,7 @@ impl Target {
         {
             let rejected = self.rejected_retention.join("; ");
             losses.push(format!(
-                "{rejected}; so {name} {shortfall}; choose a value that its cluster accepts with --config"
+                "{rejected}, so {name} {shortfall}; choose a value that its cluster accepts with --config"
             ));
         }
 
@@ -207,7 +207,7 @@ impl Target {
                 && theirs != ours
             {
                 self.differences.push(format!(
-                    "{name} has {setting}={ours} and the source {theirs}, so it may not keep the records alike"
+                    "{name} has {setting}={ours} and the source {theirs}, so it may not retain the same records"
                 ));
             }
         }
@@ -251,7 +251,8 @@ impl Target {
         self.settings = tried.map_err(|refusal| destination.refused(refusal))?;
 
         let entries = source.settings().await?.map_err(|refusal| {
-            let remedy = "a new target gets the source's settings, so get DESCRIBE_CONFIGS or create the target first";
+            let remedy = "a new target gets the source's settings, so obtain the DESCRIBE_CONFIGS permission or \
+                create the target first";
             Error::Failed(format!("{}; {remedy}", source.refused(refusal)))
         })?;
         self.source_settings = values(&entries);

@@ -230,9 +230,13 @@ impl Files {
             (_, Some((scheme, rest))) => {
                 url.split_at(scheme.len() + "://".len() + rest.find('/').unwrap_or(rest.len()))
             }
-            _ => return Err(Error::new(format!("{url} is no URL and no absolute path"))),
+            _ => {
+                return Err(Error::new(format!(
+                    "{url} is neither a URL nor an absolute path"
+                )));
+            }
         };
-        let path = Path::parse(path).context(format!("{url} is no name of a file"))?;
+        let path = Path::parse(path).context(format!("{url} is not a valid file name"))?;
 
         let matching = self
             .access

@@ -11,7 +11,8 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 
 use crate::limits::SPILL_FILES;
 
-pub(crate) const SPILL_FAILED: &str = "could not use a temporary file; TMPDIR names their folder";
+pub(crate) const SPILL_FAILED: &str =
+    "could not use a temporary file; check the directory in TMPDIR";
 /// Equal rows of a table without a key stay in one file however often it is divided. They take one entry in memory.
 const DIVISIONS_MAX: u8 = 5;
 

@@ -305,7 +305,7 @@ class Histories(MongoCase):
         self.worker.reset_offsets("back")
         self.has("back", "r1 c2 r1 r3")
         self.source(self.replica_set(), "back")
-        self.halts("back", "was made anew")
+        self.halts("back", "was recreated")
 
     def test_an_oplog_that_has_moved_on_halts_the_task(self):
         mongo = self.replica_set("--oplogSize=1", "--syncdelay=1")
@@ -340,7 +340,7 @@ class Histories(MongoCase):
         router.client.wide.c.update_many({"_id": {"$lt": 20}}, {"$set": {"v": 1}})
         router.client.wide.c.delete_many({"_id": {"$gt": 2480}})
         self.is_copied(router, "wide")
-        self.worker.shows("wide", "a mongos shows no oplog")
+        self.worker.shows("wide", "a mongos does not expose the oplog")
 
     def test_each_change_comes_once_under_kills_and_elections(self):
         mongo = self.replica_set(size=3, has_logins=True)

@@ -670,7 +670,7 @@ class OfMySqlWithoutGtids(OfMySql):
             self.db.kill()
             (self.db.data / "auto.cnf").unlink()
             self.db.start()
-        self.halts("failover", "only GTIDs carry a position to another server")
+        self.halts("failover", "only a GTID position is valid on another server")
 
 
 class OfMariaDb(OfMySql):

@@ -111,7 +111,7 @@ class Jdbc(Case):
         self.worker.put("refusing", SOURCE, self.url, settings)
         self.worker.shows("refusing", "validate.non.null=false")
         self.worker.put("refusing", SOURCE, self.url, settings, {"validate.non.null": False})
-        self.worker.shows("refusing", "the column at holds a value that is no Timestamp")
+        self.worker.shows("refusing", "the column at holds a value that is not a valid Timestamp")
 
     def test_the_sink_obeys_schema_whitelist_case_zone_and_update(self):
         self.db.sql("CREATE SCHEMA shop")
@@ -164,7 +164,7 @@ class Jdbc(Case):
         mysql.sql(
             "SET sql_mode = ''; INSERT INTO m (d) VALUES ('0000-00-00'); CREATE TABLE old (n int) ENGINE = MyISAM"
         )
-        self.worker.shows("mysql", "the column d holds a value that is no Date")
+        self.worker.shows("mysql", "the column d holds a value that is not a valid Date")
         self.broker.produce("old", '|{"n":1}')
         self.worker.put("old", SINK, SCHEMALESS, url, {"topics": "old"})
         self.worker.shows("old", "has no transactions")
@@ -259,7 +259,7 @@ class Stores(Case):
         self.broker.produce("_Docs", *map(order, "defg"))
         self.worker.put("docs", sink, TYPED, {"topics": "_Docs", "klamm.version.conflicts": "warn"})
         until(lambda: get("docs/_doc/g")["found"])
-        self.worker.shows("docs", "has version 3, which is no offset of a later record")
+        self.worker.shows("docs", "has version 3, which is not the offset of a later record")
 
         self.broker.produce("parts", 'a|{"n":1,"o":{"x":1}}', 'a|{"o":{"y":2}}', "a|", 'b|{"n":"text"}', 'a|{"m":3}')
         settings = {

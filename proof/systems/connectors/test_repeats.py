@@ -188,7 +188,7 @@ class Repeats(Case):
         finally:
             self.worker.process.send_signal(signal.SIGCONT)
         becomes(lambda: (folder / "out").read_text().split()[-3:], ["3", "4", "5"])
-        self.worker.shows("lake", "it was made again")
+        self.worker.shows("lake", "it was recreated")
 
     def test_the_object_sink_waits_as_long_as_the_store_asks(self):
         class Busy(BaseHTTPRequestHandler):

@@ -102,7 +102,7 @@ class Sinks(Case):
         self.broker.tool("topic", "delete", "anew")
         until(lambda: self.broker.produce("anew", "a|3") is None)
         self.worker.rest("PUT", "/anew/resume")
-        self.worker.shows("anew", "it was made again")
+        self.worker.shows("anew", "it was recreated")
         self.worker.reset_offsets("anew")
         becomes(lambda: sorted(path.read_text() for path in lake.glob("anew/*")), ["1\n", "2\n", "3\n"])
 

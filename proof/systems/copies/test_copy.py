@@ -140,7 +140,7 @@ class OfPostgres(CopyCase):
 
         self.source.sql("UPDATE prices SET n = 'NaN'; UPDATE floats SET f = 'NaN'; INSERT INTO a VALUES (3, 'on')")
         self.copy.waits("keyless", "REPLICA IDENTITY FULL")
-        self.copy.waits("taken", "has not made")
+        self.copy.waits("taken", "did not create")
         self.copy.waits("prices", "NaN")
         self.copy.waits("prices", "key 1")
         self.copy.waits("floats", "key 1")

@@ -94,7 +94,7 @@ class Hazards(CopyCase):
         source = self.started(Postgres())
         source.sql("CREATE TABLE prices (id int PRIMARY KEY, n numeric(6,2)); INSERT INTO prices VALUES (1, 'NaN')")
         self.start(source, self.started(Postgres()))
-        until(self.copy.status, lambda status: "is put off" in str(status["warnings"]))
+        until(self.copy.status, lambda status: "is postponed" in str(status["warnings"]))
 
         # The new definition is sent without a row, and that succeeds.
         source.sql("ALTER TABLE prices ADD note text")

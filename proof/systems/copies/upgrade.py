@@ -44,7 +44,7 @@ class Upgrade(SqlCopyCase):
         self.copy.becomes_current()
         self.assertEqual(target.sql("SELECT id FROM t ORDER BY id"), "2\n3\n99")
         self.assertEqual((self.operations("t"), target.sql(TYPE)), ("rrcd", column_type))
-        self.assertIn("exists already", self.configure())
+        self.assertIn("already exists", self.configure())
 
         # The backup has no state, and the group's offset is ahead of it.
         target.restore(backup)

@@ -214,7 +214,7 @@ class Rules(Case):
         file.write_text("first line\n")
         source = {"connector.class": "FileStreamSource", "file": str(file), "topic": "lines", "errors.tolerance": "all"}
         rest(f"{worker}/connectors/lines/config", "PUT", source)
-        until(lambda: str(rest(f"{worker}/connectors/lines/status")), lambda status: "a rule for topics" in status)
+        until(lambda: str(rest(f"{worker}/connectors/lines/status")), lambda status: "a topic rule" in status)
         self.set_rule({"except": "lines"})
         until(lambda: "first line" in self.sh("klamm consume lines --until-end", None))
 

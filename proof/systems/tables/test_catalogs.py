@@ -199,7 +199,7 @@ class Catalogs(unittest.TestCase):
         away.append(True)
         valid.clear()
         dev.send("tokens", {"id": 1})
-        until(lambda: "did not give a token" in str(dev.status("tokens")["error"]))
+        until(lambda: "did not issue a token" in str(dev.status("tokens")["error"]))
         away.clear()
         becomes(lambda: (ids("tokens"), dev.status("tokens")["error"]), ([0, 1], None))
 

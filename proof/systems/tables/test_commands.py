@@ -43,7 +43,7 @@ class Commands(unittest.TestCase):
         dev.at_worker("table", "delete", "default.first")
         for options, words in [
             (TYPED[:1], "its column at has the type string"),
-            (["--partition-by=id"], "other partitions"),
+            (["--partition-by=id"], "its partitioning differs"),
             (["-stable.property.a=b"], "its property a"),
             (["--format=json", "-svalue.converter=StringConverter"], "has no effect"),
         ]:
@@ -53,7 +53,7 @@ class Commands(unittest.TestCase):
         dev.send("first", {"id": 1})
         becomes(lambda: ids("first"), [0, 1])
         dev.at_worker("connect", "edit", "table-first", "-s", "partition.by=id")
-        until(lambda: "other partitions" in str(dev.status("first")["warnings"]))
+        until(lambda: "its partitioning differs" in str(dev.status("first")["warnings"]))
 
     def test_readers_keep_all_rows_through_a_rebuild_under_load(self):
         def write_and_read():

@@ -96,7 +96,7 @@ class Records(unittest.TestCase):
         dev.stop_table("events")
         dev.resume_table("events")
         dev.send("events", change(3, "plain"))
-        self.assertIn("is no change event", dev.failure("events"))
+        self.assertIn("is not a change event", dev.failure("events"))
 
     def test_rows_with_a_field_op_are_no_change_events(self):
         row = {"id": 1, "op": "d", "before": {"a": 1}}
@@ -173,7 +173,7 @@ class CutLog(unittest.TestCase):
         node.start()
         node.send("t", {"id": 3}, {"id": 4}, {"id": 5})
         until(lambda: node.resume_table("t") or True)
-        self.assertIn("its log was cut", node.failure("t"))
+        self.assertIn("its log was truncated", node.failure("t"))
         self.assertEqual(ids(), [0, 1, 2])
         node.rebuild_table("t")
         node.send("t", {"id": 6})

@@ -96,7 +96,7 @@ class Time(unittest.TestCase):
         self.node.tool("topic", "delete-records", "t", "--before=2", "--execute", "--yes")
         until(lambda: self.node.resume_table("t") or True)
         self.has([0, 1, 3])
-        self.warns("If its log was cut")
+        self.warns("If its log was truncated")
 
     def test_retention_alone_leaves_no_warning(self) -> None:
         self.create_upserts()

@@ -78,12 +78,12 @@ impl Modes {
         );
 
         ConfigDef::new()
-            .define(decimals.doc("The form of decimals."))
+            .define(decimals.doc("How decimals are represented."))
             .define(
                 choice("time.precision.mode", TIMES)
-                    .doc("The form of dates and times without a zone."),
+                    .doc("How dates and times without a time zone are represented."),
             )
-            .define(bytes.doc("The form of binary columns."))
+            .define(bytes.doc("How binary columns are represented."))
     }
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {

@@ -25,30 +25,30 @@ impl Naming {
             .define(text(
                 "topic.delimiter",
                 ".",
-                "Stands between the parts of a topic's name.",
+                "Separates the parts of a topic name.",
             ))
             .define(text(
                 "topic.transaction",
                 "transaction",
-                "The end of the name of the transactions' topic.",
+                "The suffix of the transaction topic's name.",
             ))
             .define(text(
                 "topic.heartbeat.prefix",
                 "__debezium-heartbeat",
-                "The start of the heartbeats' topic.",
+                "The prefix of the heartbeat topic's name.",
             ))
             .define(text(
                 "topic.heartbeat.name",
                 "",
-                "The whole name of the heartbeats' topic.",
+                "The full name of the heartbeat topic.",
             ))
             .define(
                 Adjustment::setting("schema.name.adjustment.mode")
-                    .doc("Makes schemas' names fit Avro."),
+                    .doc("Adjusts schema names for Avro."),
             )
             .define(
                 Adjustment::setting("field.name.adjustment.mode")
-                    .doc("Makes fields' names fit Avro."),
+                    .doc("Adjusts field names for Avro."),
             )
     }
 

@@ -55,7 +55,7 @@ impl Requests {
                 Setting::int("incremental.snapshot.chunk.size")
                     .default("1024")
                     .at_least(1)
-                    .doc("The rows that a snapshot reads at once while streaming."),
+                    .doc("Rows per chunk for snapshots taken while streaming."),
             )
     }
 
@@ -64,7 +64,7 @@ impl Requests {
         let tables = Patterns::of_setting(config, "snapshot.request.tables")?;
         if id.is_empty() != tables.is_empty() {
             return Err(Error::config(
-                "snapshot.request.id and snapshot.request.tables need each other",
+                "snapshot.request.id and snapshot.request.tables must be set together",
             ));
         }
 
@@ -105,8 +105,8 @@ fn conditions(config: &Config) -> Result<Vec<(Patterns, String)>, Error> {
     if json.trim().is_empty() {
         return Ok(Vec::new());
     }
-    let by_table: BTreeMap<String, String> =
-        serde_json::from_str(&json).context(format!("{CONDITIONS} is no JSON object of texts"))?;
+    let by_table: BTreeMap<String, String> = serde_json::from_str(&json)
+        .context(format!("{CONDITIONS} is not a JSON object of strings"))?;
 
     // A condition fits only its own table, so the name is no pattern and its case counts.
     let exactly = |table: &str| {

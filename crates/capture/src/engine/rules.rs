@@ -36,7 +36,7 @@ pub(crate) fn with_former_names(definition: ConfigDef) -> ConfigDef {
 pub(crate) const SERVER_NAME_RULE: NameRule = NameRule::ignored(
     &["database.server.name"],
     Unknown,
-    "topic.prefix has taken its place, so remove it",
+    "topic.prefix has replaced it, so remove it",
 )
 .unless(|value, settings| {
     settings
@@ -72,13 +72,13 @@ pub(crate) const RULES: &[NameRule] = &[
             "column.blacklist",
         ],
         Exposes,
-        "its present name ends in include.list or exclude.list",
+        "its current name ends in include.list or exclude.list",
     ),
     SERVER_NAME_RULE,
     NameRule::ignored(
         &["heartbeat.topics.prefix"],
         Misleads,
-        "its present name is topic.heartbeat.prefix",
+        "its current name is topic.heartbeat.prefix",
     )
     .unless_is(&["__debezium-heartbeat"]),
     NameRule::ignored(

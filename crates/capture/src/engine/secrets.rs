@@ -265,7 +265,8 @@ impl Common {
             return Ok(());
         }
         Err(Error::halt(format!(
-            "the settings hide {former}, but a partition's own topic would have it as {name}. To go on without a gap, \
+            "the settings hide {former}, but a partition's own topic would have it as {name}. To continue without a \
+             gap, \
              add that name to the same setting, or to column.reveal.list if it may be published"
         )))
     }
@@ -324,7 +325,8 @@ fn exposure(name: &str, former: &str) -> Error {
         )
     };
     Error::halt(format!(
-        "the settings would publish {name}, but {cause}. To go on without a gap, {remedy} until the task has caught \
+        "the settings would publish {name}, but {cause}. To continue without a gap, {remedy} until the task has \
+         caught \
          up; or name it in column.reveal.list if it may be published"
     ))
 }

@@ -85,12 +85,12 @@ impl Common {
             .and(Naming::config())
             .and(Modes::config())
             .and(Masks::config())
-            .define(text("message.key.columns", "Other keys, as in public.a:x,y;public.b:z."))
-            .define(flag("skip.messages.without.change", "false", "Skips updates of no captured column."))
+            .define(text("message.key.columns", "Custom key columns, as in public.a:x,y;public.b:z."))
+            .define(flag("skip.messages.without.change", "false", "Skips updates that change no captured column."))
             .define(flag("provide.transaction.metadata", "false", "Marks each transaction's begin and end."))
             .define(flag("extended.headers.enabled", "true", "Headers name the connector and its run."))
             .define(list("snapshot.include.collection.list", "Patterns for the first snapshot's tables."))
-            .define(list(OVERRIDES, "Tables whose snapshot is the query in this name, a dot and theirs."))
+            .define(list(OVERRIDES, "Tables with a custom snapshot query, given in THIS_SETTING.TABLE."))
             .define(text("heartbeat.action.query", "A statement to run at each heartbeat."))
             .define(
                 Setting::int("heartbeat.interval.ms")
@@ -102,7 +102,7 @@ impl Common {
                 Setting::string("unavailable.value.placeholder")
                     .default(UNAVAILABLE)
                     .non_empty()
-                    .doc("Stands for a large value that is not in the log and cannot be looked up."),
+                    .doc("Placeholder for a large value that is not in the log and cannot be looked up."),
             )
             .define(
                 choice("event.converting.failure.handling.mode", &["warn", "skip", "fail"])
@@ -118,7 +118,7 @@ impl Common {
             .define(Setting::string("topic.prefix").non_empty().doc(prefix))
             .and(Coverage::config())
             .define(choice(FAILURE_MODE, &["fail", "warn", "skip", "ignore"]).doc(
-                "At a change that cannot be carried, fail halts the task. The others stop only its table.",
+                "If a change cannot be captured, fail stops the task. Other values stop only that table.",
             ))
             .and(Filter::config("table", &format!("{namespace}.TABLE")))
             .and(Filter::config("column", &format!("{namespace}.TABLE.COLUMN")))
@@ -214,8 +214,8 @@ impl Common {
             return Ok(());
         }
         Err(Error::halt(format!(
-            "{table} cannot be captured: {reason}. The task has kept its position. If neither a setting nor a right \
-             fixes that, leave the table out with table.exclude.list, or set {FAILURE_MODE}=warn to stop only this table"
+            "{table} cannot be captured: {reason}. The task has kept its position. If no setting or privilege fixes \
+             that, leave the table out with table.exclude.list, or set {FAILURE_MODE}=warn to stop only this table"
         )))
     }
 

@@ -89,15 +89,15 @@ impl SignalTopic {
     pub(super) fn config() -> ConfigDef {
         let text = |name, doc| Setting::string(name).optional().doc(doc);
         ConfigDef::new()
-            .define(text(SERVERS, "The brokers that have the topic of signals."))
+            .define(text(SERVERS, "Bootstrap servers for the signal topic."))
             .define(text(
                 "signal.kafka.topic",
-                "That topic; PREFIX-signal, unless set.",
+                "The signal topic; PREFIX-signal by default.",
             ))
             .define(
                 Setting::string("signal.kafka.groupId")
                     .default("kafka-signal")
-                    .doc("Signals before this group's offsets are passed over at the first start."),
+                    .doc("Signals before this group's offsets are skipped on the first start."),
             )
     }
 
@@ -237,7 +237,7 @@ impl SignalTopic {
 
 fn parse(value: &[u8]) -> Result<Signal, Error> {
     let Message { kind, data } =
-        serde_json::from_slice(value).context("it is no JSON with a type")?;
+        serde_json::from_slice(value).context("it is not JSON with a type field")?;
     Signal::parse(
         &kind,
         &data.map(|data| data.to_string()).unwrap_or_default(),

@@ -40,8 +40,8 @@ pub(crate) async fn sit_out(
         return Err(error);
     }
 
-    let message = "the snapshot was in the database's way while its records were not taken, so it has released its \
-                   locks; it goes on from its stored offset";
+    let message = "the snapshot was blocking the database while its records were not being accepted, so it has \
+        released its locks; it resumes from its stored offset";
     warnings.set(SUBJECT, message);
     while outbox.stored() < outbox.sent() {
         tokio::time::sleep(POLL_INTERVAL).await;

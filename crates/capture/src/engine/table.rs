@@ -192,7 +192,7 @@ impl Table {
             }
             if common.masks.hides(&column)? {
                 return Err(Error::data(format!(
-                    "{column} is masked, but the key would have it in the clear; choose another key with \
+                    "{column} is masked, but the key would contain it unmasked; choose another key with \
                      message.key.columns"
                 )));
             }

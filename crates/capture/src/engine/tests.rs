@@ -135,14 +135,14 @@ fn a_mask_that_cannot_be_applied_is_an_error() {
             ("column.mask.with.3.chars", ".*card"),
             ("message.key.columns", "public.t:card"),
         ],
-        "in the clear",
+        "unmasked",
     );
     says(
         &[
             ("column.mask.with.3.chars", ".*id"),
             ("column.exclude.list", ".*id"),
         ],
-        "in the clear",
+        "unmasked",
     );
     says(&[("column.mask.with.3.char", ".*card")], "is none of");
     says(

@@ -48,7 +48,7 @@ impl Connection {
     ) -> Result<RawDocumentBuf, Failure> {
         command.append(cstr!("$db"), database);
         if command.as_bytes().len() > MONGODB_COMMAND_BYTES_MAX {
-            return Err(Error::data("it is larger than the 16 MiB that MongoDB takes").into());
+            return Err(Error::data("it is larger than MongoDB's limit of 16 MiB").into());
         }
 
         let lost = format!("the connection to MongoDB at {} failed", self.name);
@@ -174,7 +174,7 @@ pub(super) async fn read_reply(
     let size = (length as usize)
         .checked_sub(head.len())
         .filter(|size| is_reply && *size <= MONGODB_REPLY_BYTES_MAX);
-    let size = size.ok_or_else(|| io::Error::other("the answer is no reply of MongoDB"))?;
+    let size = size.ok_or_else(|| io::Error::other("the response is not a MongoDB reply"))?;
 
     // The buffer grows with the bytes that arrive, whatever the head claims.
     let mut body = Vec::new();

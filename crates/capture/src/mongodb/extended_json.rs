@@ -32,8 +32,9 @@ pub(super) fn write(value: RawBsonRef<'_>) -> Result<String, Error> {
 
 /// Reads the canonical or the relaxed form.
 pub(super) fn read(text: &str) -> Result<Bson, Error> {
-    let invalid =
-        |error: &dyn std::fmt::Display| Error::data(format!("it is no Extended JSON: {error}"));
+    let invalid = |error: &dyn std::fmt::Display| {
+        Error::data(format!("it is not valid Extended JSON: {error}"))
+    };
     if json::with_long_numbers_quoted(text.as_bytes()).len() != text.len() {
         return Err(Error::data(
             "it has a number that neither a double nor 64 bits hold; write it as $numberDecimal",
@@ -99,5 +100,5 @@ pub(super) fn twice(name: &str) -> Error {
 }
 
 pub(super) fn malformed(error: bson::error::Error) -> Error {
-    Error::data(format!("it is no valid BSON: {error}"))
+    Error::data(format!("it is not valid BSON: {error}"))
 }

@@ -98,7 +98,7 @@ impl Login {
         if reply.get_binary("payload")?.bytes == expected.as_bytes() && reply.get_bool("done")? {
             Ok(())
         } else {
-            Err(Error::new("the server does not know the password").into())
+            Err(Error::new("the server could not prove that it knows the password").into())
         }
     }
 

@@ -114,7 +114,7 @@ const SOURCES: &[NameRule] = &[
     NameRule::ignored(
         &["mongodb.name"],
         Misleads,
-        "its present name is topic.prefix",
+        "its current name is topic.prefix",
     ),
     NameRule::ignored(
         &["startup.mode", "copy.existing"],
@@ -238,7 +238,7 @@ pub(super) const VENDOR_SOURCE: &[NameRule] = &[
             "copy.existing.namespace.regex",
         ],
         Exposes,
-        "Klamm runs no pipelines; choose with database and collection, or with the lists of mongodb-source",
+        "Klamm does not support pipelines; choose with database and collection, or with the lists of mongodb-source",
     )
     .unless_is(&["[]"]),
     NameRule::ignored(

@@ -101,11 +101,11 @@ impl Server {
             ))
             .define(flag(
                 "mongodb.ssl.invalid.hostname.allowed",
-                "A certificate need not name its host.",
+                "Skips host name verification.",
             ))
             .define(store(
                 "truststore",
-                "The authorities to trust, as JKS, PKCS#12 or PEM.",
+                "Trusted CA certificates, as JKS, PKCS#12 or PEM.",
             ))
             .define(password("truststore"))
             .define(store("keystore", "The client's key and certificate."))
@@ -113,7 +113,7 @@ impl Server {
             .define(
                 Setting::string("mongodb.user")
                     .optional()
-                    .doc("The user, in place of that of the connection string."),
+                    .doc("The user; overrides the one in the connection string."),
             )
             .define(
                 Setting::password("mongodb.password")
@@ -123,7 +123,7 @@ impl Server {
             .define(
                 Setting::string("mongodb.authsource")
                     .optional()
-                    .doc("The database that has the user; admin, unless set."),
+                    .doc("The authentication database; admin by default."),
             )
     }
 
@@ -147,7 +147,7 @@ impl Server {
             .define(Directory::setting())
             .define(store(
                 "truststore",
-                "The authorities to trust, as JKS, PKCS#12 or PEM.",
+                "Trusted CA certificates, as JKS, PKCS#12 or PEM.",
             ))
             .define(password("truststore"))
             .define(store("keystore", "The client's key and certificate."))
@@ -250,7 +250,7 @@ impl Server {
         }) = &self.login
         else {
             return Problem::error(format!(
-                "MongoDB needs a login to {what}; set mongodb.user and mongodb.password"
+                "MongoDB requires authentication to {what}; set mongodb.user and mongodb.password"
             ));
         };
         Problem::error(format!("{user} may not {what}")).remedy(format!(
@@ -303,7 +303,7 @@ impl Server {
 
             let greeted = timeout(MONGODB_HELLO_TIMEOUT, self.greet(&address))
                 .await
-                .context("it does not answer");
+                .context("it is not responding");
             let reason = match greeted.and_then(|greeted| greeted) {
                 Ok((connection, hello)) if is_writable(&hello) => {
                     return self.enter(connection, &hello).await;
@@ -337,7 +337,7 @@ impl Server {
         }
 
         let error = Error::retriable(format!(
-            "MongoDB has no primary that answers ({})",
+            "MongoDB has no reachable primary ({})",
             reasons.join("; ")
         ));
         Err(NoPrimary {
@@ -399,7 +399,7 @@ impl Server {
             .filter(|wanted| replica_set.as_ref() != Some(wanted))
         {
             return Err(Error::new(format!(
-                "{} is no member of the replica set {wanted}",
+                "{} is not a member of the replica set {wanted}",
                 connection.name
             ))
             .into());

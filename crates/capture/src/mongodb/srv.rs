@@ -83,7 +83,7 @@ impl Directory {
     pub(super) async fn look_up(&self) -> Result<Listing, Error> {
         let malformed = || {
             Error::retriable(format!(
-                "the name server's answer for {} is malformed",
+                "the name server's response for {} is malformed",
                 self.name
             ))
         };
@@ -166,15 +166,15 @@ impl Directory {
                 Ok(Ok(message)) => match Answer::read(message, question.len(), kind) {
                     Some(answer) => return Ok(answer),
                     None => reasons.push(format!(
-                        "{server}: it has refused, or its answer is malformed"
+                        "{server}: it refused the query, or its response is malformed"
                     )),
                 },
                 Ok(Err(error)) => reasons.push(format!("{server}: {error}")),
-                Err(_) => reasons.push(format!("{server}: it does not answer")),
+                Err(_) => reasons.push(format!("{server}: it is not responding")),
             }
         }
         Err(Error::retriable(format!(
-            "no name server has answered for {name} ({})",
+            "no name server responded for {name} ({})",
             reasons.join("; ")
         )))
     }
@@ -200,7 +200,7 @@ fn question(name: &str, kind: u16) -> Result<Vec<u8>, Error> {
     let mut id = [0; 2];
     SystemRandom::new()
         .fill(&mut id)
-        .map_err(|_| Error::new("the system gives no random numbers"))?;
+        .map_err(|_| Error::new("the system's random number generator failed"))?;
 
     // One question follows the header, and no records.
     let mut message = [u16::from_be_bytes(id), WANTS_RECURSION, 1, 0, 0, 0]
@@ -208,7 +208,7 @@ fn question(name: &str, kind: u16) -> Result<Vec<u8>, Error> {
         .concat();
     for label in name.split('.') {
         if !(1..=LABEL_BYTES_MAX).contains(&label.len()) {
-            return Err(Error::config(format!("{name} is no name of DNS")));
+            return Err(Error::config(format!("{name} is not a valid DNS name")));
         }
         message.push(label.len() as u8);
         message.extend(label.bytes());

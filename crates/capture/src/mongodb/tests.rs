@@ -122,7 +122,7 @@ fn numbers_and_times_are_exact_or_refused() {
     assert!(
         time(Timestamps::Truncate, "Date", i32::MAX.into())
             .unwrap_err()
-            .contains("no date")
+            .contains("not a valid MongoDB date")
     );
     assert_eq!(
         time(Timestamps::Truncate, "MicroTimestamp", (-1i64).into()),

@@ -46,7 +46,7 @@ impl Timestamps {
             _ if self == Self::AsGiven => return self.plain(field),
             (Value::String(text), Some(schema)) if schema.name() == Some(OBJECT_ID) => {
                 return Ok(ObjectId::parse_str(text)
-                    .map_err(|_| Error::data("it is no ObjectId"))?
+                    .map_err(|_| Error::data("it is not an ObjectId"))?
                     .into());
             }
             (Value::String(text), Some(schema)) if schema.parameters().contains_key(EXTENDED) => {
@@ -68,7 +68,7 @@ impl Timestamps {
         match (kind, value) {
             (Kind::Numeric, Value::String(text)) => decimal(text),
             (Kind::Uuid, Value::String(text)) => Ok(Uuid::parse_str(text)
-                .map_err(|_| Error::data("it is no UUID"))?
+                .map_err(|_| Error::data("it is not a UUID"))?
                 .into()),
             (Kind::Date | Kind::Timestamp | Kind::Instant, _) if self != Self::Text => {
                 self.date(field, kind, value)
@@ -90,7 +90,7 @@ impl Timestamps {
         let us = kind.micros(value).filter(|_| !text.ends_with("infinity"));
         let us = us.ok_or_else(|| {
             Error::data(format!(
-                "{text:.40} is no date of MongoDB; set {SETTING}=string"
+                "{text:.40} is not a valid MongoDB date; set {SETTING}=string"
             ))
         })?;
 
@@ -142,7 +142,7 @@ impl Timestamps {
             Value::Map(_) | Value::Struct(_) => {
                 let fields = field
                     .fields()
-                    .ok_or_else(|| Error::data("it is a map whose keys are no text"))?;
+                    .ok_or_else(|| Error::data("it is a map whose keys are not strings"))?;
                 Bson::Document(self.document(fields)?)
             }
         })

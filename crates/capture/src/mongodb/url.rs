@@ -120,9 +120,9 @@ impl Url {
         let advice = if is("readPreference") {
             "the connectors use the primary"
         } else if is("tlsCertificateKeyFile") {
-            "name the client's certificate in mongodb.ssl.keystore"
+            "specify the client certificate in mongodb.ssl.keystore"
         } else if is("tlsInsecure") || is("tlsAllowInvalidCertificates") {
-            "name the authority in tlsCAFile"
+            "specify the CA certificate in tlsCAFile"
         } else {
             "remove it"
         };
@@ -153,7 +153,7 @@ pub(super) fn host(text: &str) -> Option<(String, u16)> {
 fn decoded(text: &str) -> Result<Option<String>, Error> {
     let text = percent_decode_str(text)
         .decode_utf8()
-        .map_err(|_| wrong("has %XX that are no UTF-8"))?;
+        .map_err(|_| wrong("has %XX escapes that are not valid UTF-8"))?;
     Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
 }
 

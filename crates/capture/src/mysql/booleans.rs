@@ -78,7 +78,7 @@ impl Choice {
             .find(|name| !["selector", "length.checker"].contains(&name.as_str()))
         {
             return Err(Error::config(format!(
-                "{alias}.{name} is no setting of {CLASS}"
+                "{alias}.{name} is not a setting of {CLASS}"
             )));
         }
 

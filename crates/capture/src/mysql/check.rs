@@ -40,7 +40,7 @@ pub(super) async fn server(database: &mut Database<'_>) -> Result<Vec<Problem>, 
         let value = database.variable(name);
         if value != needed {
             let problem = Problem::error(format!(
-                "{name} is {value}, and change capture needs whole rows in the binlog"
+                "{name} is {value}, and change capture needs full row images in the binlog"
             ));
             problems.push(problem.remedy(format!(
                 "{set} {name} = '{needed}'; -- open sessions keep the old value"
@@ -88,7 +88,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
 
     if !database.has_gtids() {
         let problem =
-            Problem::warning("gtid_mode is not ON, so the connector cannot follow a fail-over");
+            Problem::warning("gtid_mode is not ON, so the connector cannot follow a failover");
         // MySQL changes the mode only one step at a time.
         let steps = ["OFF_PERMISSIVE", "ON_PERMISSIVE", "ON"]
             .map(|mode| format!("SET PERSIST gtid_mode = {mode};"));
@@ -126,7 +126,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
         problems.extend(table(database, name).await?);
         if engine != "InnoDB" {
             let problem = Problem::warning(format!(
-                "{} has the engine {engine}, so its snapshot is not of one moment",
+                "{} has the engine {engine}, so its snapshot is not consistent",
                 dotted(name)
             ));
             problems
@@ -145,7 +145,7 @@ async fn lack_of_tables(database: &mut Database<'_>) -> Result<Problem, Error> {
         .databases
         .sole_name()
         .map(|name| quoted(&name));
-    let mut problem = Problem::warning("the settings choose no table that the user may see");
+    let mut problem = Problem::warning("the settings match no table that is visible to the user");
     if let Some(name) = &name
         && database.capture.common.coverage.is_copy()
         && let Err(error) = database.connection.query(&format!("USE {name}")).await
@@ -256,7 +256,7 @@ async fn table(database: &mut Database<'_>, name: &Name) -> Result<Option<Proble
         Ok(true) => Ok(None),
         Ok(false) => {
             let result = if is_copy {
-                "each change has all its rows read again"
+                "each change causes all its rows to be read again"
             } else {
                 "its records have none"
             };

@@ -89,7 +89,9 @@ impl Converter {
             (Family::Char | Family::VarChar | Family::Text, Cell::Stored(bytes)) => self
                 .charset
                 .decode(bytes)
-                .ok_or(Flaw::Inexpressible("is no text in its character set"))?
+                .ok_or(Flaw::Inexpressible(
+                    "is not valid text in its character set",
+                ))?
                 .into(),
             // `FLOAT(M,D)` has a 64-bit schema, and a plain FLOAT a 32-bit one.
             (Family::Float, Cell::Float(number)) if self.column.scale.is_none() => {
@@ -218,7 +220,7 @@ impl Converter {
         let value = self.moment(
             civil
                 .epoch_us()
-                .ok_or(Flaw::Inexpressible("is no day of the calendar"))?,
+                .ok_or(Flaw::Inexpressible("is not a valid calendar date"))?,
         )?;
 
         if is_adjusted {

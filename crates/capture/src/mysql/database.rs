@@ -106,7 +106,7 @@ impl<'c> Database<'c> {
         let mut connection = self.capture.server.connect().await?;
         if identify(&mut connection).await? != self.id {
             return Err(Error::new(
-                "another server answers at the database's address now",
+                "a different server now responds at the database's address",
             ));
         }
         Ok(connection)

@@ -18,7 +18,8 @@ use super::wire::literal;
 
 const RESTORED: &str = "as after a restore or a reset";
 pub(super) const ANONYMOUS: &str = "gtid_mode was not ON for some transactions after the stored offset, and the server \
-    does not send them while it is. To go on without a gap, run `SET GLOBAL gtid_mode = ON_PERMISSIVE;`, restart the \
+    does not send them while it is. To continue without a gap, run `SET GLOBAL gtid_mode = ON_PERMISSIVE;`, restart \
+    the \
     task, and set it to ON again once the task has caught up";
 
 /// Converts the position into one of this server. Returns the reason if changes are lost.
@@ -65,7 +66,7 @@ pub(super) async fn adopt(
         Some(gtids) => check_gtids(database, gtids, &position.begun(), is_same).await?,
         None if is_same => check_place(&position.place, &files),
         None => Some(format!(
-            "the offsets belong to the server {}, and this is {}; only GTIDs carry a position to another server",
+            "the offsets belong to the server {}, and this is {}; only a GTID position is valid on another server",
             position.server.as_deref().unwrap_or_default(),
             database.id
         )),
@@ -140,7 +141,7 @@ async fn check_gtids(
         ));
     } else if !has_all {
         return Ok(Some(format!(
-            "the server lacks transactions that were captured ({gtids}), {RESTORED}, or after a fail-over to a replica \
+            "the server lacks transactions that were captured ({gtids}), {RESTORED}, or after a failover to a replica \
              that lagged"
         )));
     }

@@ -115,26 +115,26 @@ impl Capture {
             .and(Filter::config("database", "DATABASE"))
             .define(
                 Setting::long("database.server.id").optional().at_least(1).doc(
-                    "An id that no replica of the server has; made of the connector's name, unless set.",
+                    "A server id that no replica uses; derived from the connector's name by default.",
                 ),
             )
             .define(choice("snapshot.mode", SNAPSHOT_MODES).doc("initial reads the existing rows first."))
             .define(choice("snapshot.locking.mode", LOCKING_MODES).doc(
-                "Unless none, a snapshot of MySQL may hold up writes for a second to find its position.",
+                "Unless none, a snapshot of MySQL may block writes for a second to find its position.",
             ))
-            .define(choice("time.precision.mode", TIME_MODES).doc("The form of DATE, TIME and DATETIME."))
+            .define(choice("time.precision.mode", TIME_MODES).doc("How DATE, TIME and DATETIME are represented."))
             .define(
-                choice("bigint.unsigned.handling.mode", &["long", "precise"]).doc("precise makes decimals."),
+                choice("bigint.unsigned.handling.mode", &["long", "precise"]).doc("precise uses decimals."),
             )
             .define(Booleans::setting())
             .define(
                 Setting::int("binlog.buffer.size")
                     .default("0")
                     .at_least(0)
-                    .doc("The records of a transaction that wait for its commit; at least 1000."),
+                    .doc("Number of records buffered until their transaction commits; at least 1000."),
             )
             .define(flag("enable.time.adjuster", "true", "The years 0 to 99 become 1970 to 2069."))
-            .define(flag("include.schema.changes", "true", "Changes of tables go to the topic PREFIX."))
+            .define(flag("include.schema.changes", "true", "Schema changes go to the topic PREFIX."))
             .define(flag(ONLY_CAPTURED, "false", "That topic leaves out the tables that are not captured."))
             .define(flag("include.query", "false", "Events have their statement, if the server logs it."))
             .define(flag("table.ignore.builtin", "true", "Leaves out the databases mysql and sys."))

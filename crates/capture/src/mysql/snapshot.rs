@@ -157,8 +157,8 @@ impl Snapshot {
     ) -> Result<(), Error> {
         let capture = database.capture;
         if !self.is_exact {
-            let message = "the server allowed no exact position for the snapshot, so some changes that it has may come \
-                           again in the stream";
+            let message = "the server did not allow an exact position for the snapshot, so the stream may repeat \
+                some changes that the snapshot includes";
             capture.warnings.set("snapshot", message);
         }
 

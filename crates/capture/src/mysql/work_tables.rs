@@ -92,8 +92,8 @@ pub(super) async fn warn_of_orphans(database: &mut Database<'_>) -> Result<(), E
 fn warn_of_orphan(capture: &Capture, name: &Name) -> Result<(), Error> {
     if capture.lists(name)? {
         let message = format!(
-            "{} is not captured, since pt-online-schema-change and gh-ost name their work tables so; spell \
-             its name out in table.include.list to capture it, or put it into table.exclude.list",
+            "{} is not captured, since pt-online-schema-change and gh-ost use such names for their work tables; \
+             give its exact name in table.include.list to capture it, or put it into table.exclude.list",
             dotted(name)
         );
         capture.warnings.set(&orphan_subject(name), &message);

@@ -167,7 +167,7 @@ pub(super) async fn slot(connection: &mut Connection, name: &str) -> Result<Opti
             fails_over: row.text(3) == "true",
         })),
         _ => Err(Error::new(format!(
-            "the replication slot {name} is still being created, or is no slot of this database with the plug-in \
+            "the replication slot {name} is still being created, or is not a slot of this database with the plug-in \
              pgoutput; check slot.name"
         ))),
     }

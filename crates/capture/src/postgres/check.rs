@@ -137,7 +137,7 @@ impl Check<'_> {
         let slot_problem = match catalog::slot(&mut self.connection, slot).await {
             Err(error) => Some(Problem::error(error.to_string())),
             Ok(None) => (row.text(2) == "t").then(|| {
-                Problem::error("all replication slots are taken").remedy(format!(
+                Problem::error("all replication slots are in use").remedy(format!(
                     "ALTER SYSTEM SET max_replication_slots = {}; {RESTART}",
                     row.text(1)
                 ))
@@ -148,7 +148,7 @@ impl Check<'_> {
             ),
             Ok(Some(_)) if self.capture.common.coverage.is_new_copy() => Some(
                 Problem::error(format!(
-                    "the slot {slot} exists already; choose another name, or drop the slot if no other copy uses it"
+                    "the slot {slot} already exists; choose another name, or drop the slot if no other copy uses it"
                 ))
                 .remedy(format!("SELECT pg_drop_replication_slot('{slot}');")),
             ),
@@ -175,7 +175,7 @@ impl Check<'_> {
             )));
         } else if *slot_fails_over && row.text(5).is_empty() {
             let problem = Problem::warning(
-                "changes may be delivered before a standby has them, and a fail-over then halts the task",
+                "changes may be delivered before a standby has them, and a failover then stops the task",
             );
             let remedy = "ALTER SYSTEM SET synchronized_standby_slots = 'SLOT_OF_THE_STANDBY'; SELECT pg_reload_conf();";
             self.problems.push(problem.remedy(remedy));
@@ -265,7 +265,7 @@ impl Check<'_> {
         };
 
         let lack = if found.id.is_some() {
-            "lacks chosen tables"
+            "lacks selected tables"
         } else {
             "does not exist"
         };

@@ -340,7 +340,7 @@ impl<'c> Chunks<'c> {
                 coverage.note_failure(&job.table, Some(&error.to_string()));
                 capture
                     .warnings
-                    .set(&subject, &format!("the {subject} is put off: {error}"));
+                    .set(&subject, &format!("the {subject} is postponed: {error}"));
                 self.backlog.postpone();
                 self.reading = None;
                 let due = Instant::now() + CHUNK_RETRY_PAUSE;

@@ -197,7 +197,7 @@ impl Connection {
                 AUTH_SASL_FINAL => scram.finish(&body)?,
                 _ => {
                     return Err(Error::new(
-                        "the server asks for another method than scram-sha-256, md5 or password",
+                        "the server requires an authentication method other than scram-sha-256, md5 or password",
                     ));
                 }
             }

@@ -72,7 +72,7 @@ pub(super) async fn warn_of_refused_updates(
             .unwrap_or_else(|| format!("give {table} a primary key and REPLICA IDENTITY DEFAULT;"))
     });
     let message = format!(
-        "PostgreSQL refuses the application's updates and deletes in tables that the copy publishes, because they \
+        "PostgreSQL rejects the application's updates and deletes in tables that the copy publishes, because they \
          have no usable replica identity. Run this in the source: {:.2000}",
         Vec::from_iter(remedies).join(" ")
     );

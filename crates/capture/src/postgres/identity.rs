@@ -153,8 +153,8 @@ impl Identity {
             )
         } else if slot_lsn > self.confirmed_lsn {
             format!(
-                "the replication slot {slot_name} is ahead of the stored offset, so changes are missing: it was made \
-                 again, or another connector uses it"
+                "the replication slot {slot_name} is ahead of the stored offset, so changes are missing: it was \
+                 recreated, or another connector uses it"
             )
         } else {
             return Ok(());

@@ -60,7 +60,7 @@ impl<'s> Lookup<'s> {
         let running = async { self.connection().await?.query(&sql).await.map(drop) };
         let outcome = tokio::time::timeout(2 * STATEMENT_TIMEOUT, running)
             .await
-            .context("it got no answer")
+            .context("it got no response")
             .flatten();
         outcome.inspect_err(|_| self.discard())
     }

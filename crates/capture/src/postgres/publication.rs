@@ -392,7 +392,7 @@ pub(super) fn warn_of_unpublished(
     }
 
     let advice = if publication.is_managed {
-        "each joins once it is fit"
+        "each is added once it is eligible"
     } else {
         "a partitioned one needs publish_via_partition_root"
     };

@@ -36,7 +36,7 @@ pub(super) const SOURCE: &[NameRule] = &[
             "column.blacklist",
         ],
         Exposes,
-        "its present name ends in include.list or exclude.list",
+        "its current name ends in include.list or exclude.list",
     ),
     NameRule::ignored(
         &[

@@ -73,7 +73,7 @@ impl Capture {
         let flag = |name, doc| Setting::boolean(name).default("false").doc(doc);
         let publications = |values| {
             choice("publication.autocreate.mode", values)
-                .doc("filtered adds the chosen tables to the publication.")
+                .doc("filtered adds the selected tables to the publication.")
         };
 
         let shared = Server::config()
@@ -88,7 +88,7 @@ impl Capture {
             ))
             .define(
                 choice("decimal.handling.mode", &["precise", "string", "double"])
-                    .doc("The form of numeric columns."),
+                    .doc("How numeric columns are represented."),
             )
             .define(
                 choice("array.handling.mode", &["array", "string"])
@@ -142,11 +142,11 @@ impl Capture {
                 ))
                 .define(
                     choice("interval.handling.mode", &["numeric", "string"])
-                        .doc("The form of intervals."),
+                        .doc("How intervals are represented."),
                 )
                 .define(
                     choice("hstore.handling.mode", &["json", "map"])
-                        .doc("The form of hstore columns."),
+                        .doc("How hstore columns are represented."),
                 )
                 .define(
                     Setting::short("money.fraction.digits")

@@ -79,7 +79,7 @@ impl<'c> Stream<'c> {
                 biased;
                 _ = ticks.tick() => {
                     if has_room && active.elapsed() > REQUEST_TIMEOUT {
-                        return Err(Error::new("PostgreSQL has not answered for five minutes"));
+                        return Err(Error::new("PostgreSQL has not responded for five minutes"));
                     }
                     is_stalled.store(!has_room, Ordering::Relaxed);
                     // An idle second connection would hold up a smart shutdown of the server.
@@ -250,7 +250,7 @@ impl<'c> Stream<'c> {
 
     fn diverged(&self) -> Error {
         self.capture.halt(
-            "PostgreSQL's log lacks the last transaction that was delivered, as after a restore or a fail-over to a \
+            "PostgreSQL's log lacks the last transaction that was delivered, as after a restore or a failover to a \
              standby that was behind",
         )
     }

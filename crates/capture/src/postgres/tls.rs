@@ -31,11 +31,27 @@ impl Tls {
         let file = |name, doc| Setting::string(name).optional().doc(doc);
         let mode = Setting::string("database.sslmode").optional().one_of(MODES);
         ConfigDef::new()
-            .define(mode.doc("Unless set: prefer under Debezium's name; else disable for this machine and verify-full for others."))
-            .define(file("database.sslrootcert", "PEM file of the authorities to trust."))
-            .define(file("database.sslcert", "PEM file of the client's certificate."))
-            .define(file("database.sslkey", "File of the client's key, in PEM or PKCS #8."))
-            .define(Setting::password("database.sslpassword").optional().doc("The password of that key."))
+            .define(mode.doc(
+                "Unless set: prefer under Debezium's name; otherwise disable for localhost and \
+                verify-full for other hosts.",
+            ))
+            .define(file(
+                "database.sslrootcert",
+                "PEM file of trusted CA certificates.",
+            ))
+            .define(file(
+                "database.sslcert",
+                "PEM file of the client's certificate.",
+            ))
+            .define(file(
+                "database.sslkey",
+                "File of the client's key, in PEM or PKCS #8.",
+            ))
+            .define(
+                Setting::password("database.sslpassword")
+                    .optional()
+                    .doc("The password of that key."),
+            )
     }
 
     /// `None` if the connection has no TLS.

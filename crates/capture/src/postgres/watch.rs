@@ -329,7 +329,8 @@ pub(super) fn warn_of_stopped(capture: &Capture, identity: &Identity) {
         return capture.warnings.clear(SUBJECT);
     }
     let message = format!(
-        "the capture of {} table(s) has stopped; a table goes on when snapshot.request.tables or a signal asks for its \
+        "the capture of {} table(s) has stopped; a table resumes when snapshot.request.tables or a signal asks for \
+         its \
          snapshot: {}",
         reasons.len(),
         reasons.join("; ")

@@ -241,7 +241,7 @@ impl Run {
         {
             if remark.harm == Harm::Exposes {
                 return Err(Error::halt(format!(
-                    "the connector would copy what its settings say to hide, so change them: {}",
+                    "the connector would copy data that its settings are meant to hide; change the settings: {}",
                     remark.message
                 )));
             }

@@ -31,8 +31,8 @@ impl OwnOffsets {
     ) -> Result<(), Error> {
         match (self.unread.remove(partition), consumer.position(partition)) {
             (false, Some(offset)) => Err(Error::halt(format!(
-                "{partition} does not have offset {offset}, at which the connector has to go on: records were \
-                 deleted before it read them, or the log was cut. To go on with a gap, stop the connector and set \
+                "{partition} does not have offset {offset}, where the connector must resume: records were deleted \
+                 before it read them, or the log was truncated. To continue with a gap, stop the connector and set \
                  its offsets"
             ))),
             (_, position) => {

@@ -477,7 +477,7 @@ impl Sink<'_> {
         .await;
 
         match committed
-            .context("offset.flush.timeout.ms is over")
+            .context("offset.flush.timeout.ms expired")
             .and_then(|answer| answer.context("the commit was refused"))
         {
             Ok(()) => self.run.counters.add(Counter::Commits, 1),
@@ -555,7 +555,7 @@ impl Sink<'_> {
             )
         };
         refreshed
-            .context("offset.flush.timeout.ms is over")
+            .context("offset.flush.timeout.ms expired")
             .flatten()
             .inspect_err(warn)
             .is_ok()

@@ -77,7 +77,7 @@ pub(super) async fn answer(
     std::future::pending().await
 }
 
-const NO_EPOCH_ENDS: &str = "could not look up the ends of leader epochs";
+const NO_EPOCH_ENDS: &str = "could not look up the end offsets of leader epochs";
 const NO_SETTINGS: &str = "could not look up the topic's settings";
 const UNCONFIRMED: &str =
     "the group's coordinator did not confirm that the task still has its partitions";
@@ -86,7 +86,7 @@ const UNCONFIRMED: &str =
 async fn confirm(consumer: &Consumer) -> Result<(), Error> {
     let lost = || {
         Error::retriable(
-            "the task has lost its partitions, so it leaves their records to the next one",
+            "the task has lost its partitions, so it leaves their records to the next owner",
         )
     };
     let before = consumer.group_metadata().ok_or_else(lost)?;
@@ -113,7 +113,7 @@ async fn look_up(
     let specs = BTreeMap::from([(partition.clone(), spec)]);
     let listed = timeout(patience, consumer.list_offsets(&specs))
         .await
-        .retriable(format!("the leader of {partition} is silent"))?
+        .retriable(format!("the leader of {partition} is not responding"))?
         .retriable(&failed)?;
     listed
         .into_iter()

@@ -54,7 +54,7 @@ pub(super) fn replaced(
         let start = match (context.topic_id(name), id(consumer, name)) {
             (Some(opened), Some(now)) if opened != now => {
                 let message = format!(
-                    "the topic {name} was deleted and made again, so it is read from its start; the destination \
+                    "the topic {name} was deleted and recreated, so it is read from the beginning; the destination \
                      keeps what the old topic wrote"
                 );
                 context.warnings().set(&format!("topic {name}"), &message);

@@ -372,7 +372,7 @@ impl Source<'_> {
 
     async fn pause_after(&mut self, error: &Error) {
         tracing::warn!(
-            "task {} polls again: {}",
+            "task {} retries polling: {}",
             self.run.job,
             self.run.shown(error)
         );
@@ -445,7 +445,7 @@ impl Source<'_> {
         self.run.counters.add(Counter::Commits, 1);
         if let Err(error) = self.task.commit().await {
             tracing::warn!(
-                "task {} could not tell its source about stored offsets: {error}",
+                "task {} could not notify its source of stored offsets: {error}",
                 self.run.job
             );
         }
@@ -466,7 +466,7 @@ impl Source<'_> {
 
     /// Keeps what can be kept of uncommitted records, and leaves no transaction open.
     async fn finish(&mut self) -> Result<(), Error> {
-        const LATE: &str = "offset.flush.timeout.ms is over";
+        const LATE: &str = "offset.flush.timeout.ms expired";
         let patience = self.run.herder.settings.flush_timeout;
         if self.transactions == Transactions::None && self.has_uncommitted {
             self.flush().await;

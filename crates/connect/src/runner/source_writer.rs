@@ -456,7 +456,7 @@ fn send_error(error: SendError, topic: &str, key: Option<&[u8]>) -> Error {
             code: ErrorCode::POLICY_VIOLATION,
             ..
         } => Error::retriable(format!(
-            "topic {topic} does not exist, and a rule for topics refuses to create it; klamm topic create says why"
+            "topic {topic} does not exist, and a topic rule prevents its creation; klamm topic create shows why"
         )),
         SendError::UnknownTopic { code, .. } => broker_error(*code, error.to_string()),
         SendError::TooLarge { .. } => broker_error(

@@ -85,13 +85,13 @@ impl Reader for FileSource {
                 Setting::long("last.line.wait.ms")
                     .optional()
                     .at_least(0)
-                    .doc("Time after which a line without an end is read."),
+                    .doc("Time after which an unterminated line is read."),
             )
             .define(
                 Setting::long("poll.interval.ms")
                     .default("250")
                     .at_least(1)
-                    .doc("Time between two looks at the folder."),
+                    .doc("Interval between directory scans."),
             )
     }
 
@@ -101,7 +101,7 @@ impl Reader for FileSource {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if path.is_dir() || folder.to_string_lossy().contains('*') {
             return Err(Error::config(
-                "file must name files of one folder, as in /var/log/app/*.log",
+                "file must match files in a single directory, as in /var/log/app/*.log",
             ));
         }
 
@@ -132,7 +132,7 @@ impl Reader for FileSource {
         );
         Ok(Self {
             folder: folder.to_owned(),
-            pattern: Regex::new(&pattern).context("file is no valid pattern")?,
+            pattern: Regex::new(&pattern).context("file is not a valid pattern")?,
             // For `app.log` this is `app`, which covers `app.log.1` and `app-20260131.log`.
             stem: name
                 .split(['*', '?', '.'])

@@ -106,8 +106,8 @@ impl Cursor {
         // does not restart the task by itself.
         if (is_unmoved && is_full && new.is_empty()) || seen.len() > SEEN_ITEMS_MAX {
             return Err(Error::halt(
-                "a whole page has one value at offset.pointer, so the items after it cannot be reached. Ask for longer \
-                 pages or point to a unique field, and restart the task",
+                "a whole page has one value at offset.pointer, so the items after it cannot be reached. Request \
+                 larger pages or point to a unique field, and restart the task",
             ));
         }
 

@@ -35,7 +35,7 @@ impl Endpoint {
             .define(
                 Setting::string("connection.ca.file")
                     .optional()
-                    .doc("PEM file of further authorities to trust."),
+                    .doc("PEM file of additional trusted CA certificates."),
             )
             .define(
                 Setting::password("http.header.Authorization")
@@ -67,7 +67,7 @@ impl Endpoint {
 
         let mut headers = HeaderMap::new();
         for (name, value) in config.with_prefix("http.header.") {
-            let invalid = format!("http.header.{name} is no valid header");
+            let invalid = format!("http.header.{name} is not a valid header");
             headers.insert(
                 name.parse::<HeaderName>().context(&invalid)?,
                 value.parse().context(invalid)?,

@@ -17,7 +17,7 @@ use super::endpoint::{Endpoint, url_encoded};
 use crate::text_format::without_mark;
 
 const MAY_BE_STUCK: &str = "the longest response so far did not move the cursor; if it is a full page, the items after \
-    it are never read. Set page.size to tell";
+    it are never read. Set page.size to detect this";
 
 pub(crate) struct Poller {
     endpoint: Endpoint,
@@ -36,7 +36,7 @@ impl Reader for Poller {
                 if text.is_empty() || text.starts_with('/') {
                     Ok(())
                 } else {
-                    Err("a JSON pointer begins with a slash".to_owned())
+                    Err("a JSON pointer must begin with a slash".to_owned())
                 }
             })
         };
@@ -50,7 +50,7 @@ impl Reader for Poller {
                 Setting::long("poll.interval.ms")
                     .default("60000")
                     .at_least(1)
-                    .doc("Pause when there is nothing new."),
+                    .doc("Polling interval when there are no new items."),
             )
             .define(
                 pointer("records.pointer")
@@ -72,7 +72,7 @@ impl Reader for Poller {
                 Setting::int("page.size")
                     .optional()
                     .at_least(2)
-                    .doc("Items of a full response, to notice a cursor that is stuck."),
+                    .doc("Number of items in a full response, used to detect a stuck cursor."),
             )
     }
 
@@ -92,7 +92,7 @@ impl Reader for Poller {
 
         if poller.cursor.is_some() != poller.endpoint.url.contains("${offset}") {
             return Err(Error::config(
-                "offset.pointer and ${offset} in connection.url work only together",
+                "offset.pointer and ${offset} in connection.url must be set together",
             ));
         }
         Ok(poller)
@@ -180,7 +180,7 @@ impl Poller {
 
         let mut document: Json =
             serde_json::from_slice(&json::with_long_numbers_quoted(without_mark(body)))
-                .context("the response is no JSON")?;
+                .context("the response is not valid JSON")?;
         match document.pointer_mut(&self.records_pointer).map(Json::take) {
             None => Err(Error::data(format!(
                 "the response has nothing at records.pointer {}",

@@ -67,7 +67,7 @@ impl Reader for Webhook {
                 Setting::int("max.body.bytes")
                     .default("524288")
                     .at_least(1)
-                    .doc("Larger bodies are refused."),
+                    .doc("Larger bodies are rejected."),
             )
     }
 
@@ -120,7 +120,7 @@ impl Webhook {
         let too_large = |_| {
             (
                 StatusCode::PAYLOAD_TOO_LARGE,
-                format!("a body may have {} bytes\n", self.body_bytes_max),
+                format!("the body must not exceed {} bytes\n", self.body_bytes_max),
             )
         };
         let body = axum::body::to_bytes(body, self.body_bytes_max)

@@ -138,7 +138,7 @@ fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
             .is_some_and(|flag| flag.eq_ignore_ascii_case("true"))
     {
         return refuse(
-            "the worker has no credentials of AWS, since AWS_EC2_METADATA_DISABLED is true",
+            "the worker has no AWS credentials, since AWS_EC2_METADATA_DISABLED is true",
         );
     }
 
@@ -175,7 +175,7 @@ mod tests {
                 "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI AWS_EC2_METADATA_DISABLED",
                 "instance",
             ),
-            ("AWS_EC2_METADATA_DISABLED", "has no credentials"),
+            ("AWS_EC2_METADATA_DISABLED", "has no AWS credentials"),
         ] {
             let found = match chain(|name| {
                 variables

@@ -72,7 +72,7 @@ impl Columns {
         if known.row.as_ref() != Some(row) {
             let schemas = format!("{topic}.schema");
             let folder = Path::from_iter(["_journal", &self.connector, &schemas, "columns"]);
-            let failed = format!("could not keep the columns of {topic} in the object store");
+            let failed = format!("could not save the columns of {topic} in the object store");
             let fields = Fields::of_row(row, record);
             known
                 .follow(&*self.store, &folder, &fields)

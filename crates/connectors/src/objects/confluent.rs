@@ -42,7 +42,7 @@ impl Layout for Confluent {
             .define(text(
                 "topics.dir",
                 "topics",
-                "The folder of the topics' folders.",
+                "The parent directory of the topic directories.",
             ))
             .and(Partitioner::config())
             .define(
@@ -67,22 +67,22 @@ impl Layout for Confluent {
             .define(choice(
                 "json.decimal.format",
                 &["base64", "numeric"],
-                "The form of decimals in JSON.",
+                "How decimals are represented in JSON.",
             ))
             .define(text(
                 "format.bytearray.extension",
                 ".bin",
-                "The end of the names of files of bytes.",
+                "The file name extension for ByteArrayFormat.",
             ))
             .define(
                 Setting::string("format.bytearray.separator")
                     .optional()
-                    .doc("Follows each record of bytes instead of a line end."),
+                    .doc("The record separator for ByteArrayFormat, instead of a newline."),
             )
             .define(text(
                 "file.delim",
                 "+",
-                "Parts the topic, partition and offset in a file's name.",
+                "Separates the topic, partition and offset in a file's name.",
             ))
             .define(
                 Setting::int("filename.offset.zero.pad.width")
@@ -93,12 +93,12 @@ impl Layout for Confluent {
             .define(choice(
                 "behavior.on.null.values",
                 &["fail", "ignore"],
-                "The effect of a tombstone.",
+                "How to handle tombstones.",
             ))
             .define(
                 Setting::int("flush.size")
                     .at_least(1)
-                    .doc("A partition is written when so many records wait."),
+                    .doc("A partition is written once this many records are buffered."),
             )
             .define(interval(
                 "rotate.interval.ms",
@@ -106,7 +106,7 @@ impl Layout for Confluent {
             ))
             .define(interval(
                 "rotate.schedule.interval.ms",
-                "The longest time that a record waits.",
+                "Maximum time that a record is buffered.",
             ))
     }
 
@@ -179,7 +179,7 @@ impl Layout for Confluent {
 fn location(config: &Config) -> Result<Location, Error> {
     let region: String = config.get("s3.region")?;
     if region != crate::names::topic_name(&region) || region.contains('.') {
-        return Err(Error::config("s3.region is no name of a region"));
+        return Err(Error::config("s3.region is not a valid region name"));
     }
 
     let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
@@ -190,8 +190,8 @@ fn location(config: &Config) -> Result<Location, Error> {
 
     let login = aws::credentials(config)?;
     let access = aws::access(config, of_aws("sts"))?;
-    let prefix =
-        Path::parse(config.get::<String>("topics.dir")?).context("topics.dir is no path")?;
+    let prefix = Path::parse(config.get::<String>("topics.dir")?)
+        .context("topics.dir is not a valid path")?;
     let bucket: String = config.get("s3.bucket.name")?;
     Location::bucket(
         config,

@@ -24,12 +24,12 @@ impl Folders {
             .define(
                 Setting::list("partition.fields")
                     .default("")
-                    .doc("Fields that become folders, such as after.country."),
+                    .doc("Fields that become directories, such as after.country."),
             )
             .define(
                 Setting::string("partition.time.format")
                     .optional()
-                    .doc("Folders by time in UTC, such as 'day'=yyyy-MM-dd."),
+                    .doc("Time-based directories in UTC, such as 'day'=yyyy-MM-dd."),
             )
             .define(
                 Setting::string("partition.time.field")
@@ -44,7 +44,7 @@ impl Folders {
             .as_deref()
             .map(DateFormat::new)
             .transpose()
-            .context("partition.time.format is no SimpleDateFormat pattern")?;
+            .context("partition.time.format is not a valid SimpleDateFormat pattern")?;
         Ok(Self {
             fields: config.get("partition.fields")?,
             time_format,
@@ -100,7 +100,7 @@ impl Folders {
             .or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
         ms.ok_or_else(|| {
             Error::data(format!(
-                "its field {path} holds no timestamp, ISO 8601 text or milliseconds"
+                "its field {path} is not a timestamp, an ISO 8601 string or milliseconds"
             ))
         })
     }
@@ -110,7 +110,7 @@ pub(super) fn joined(names: &[String]) -> Result<String, Error> {
     let folder = names.join("/");
     if folder.len() > FOLDER_BYTES_MAX || names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
         return Err(Error::data(
-            "the fields that partition it are too long for the name of a folder",
+            "the fields that partition it are too long for a directory name",
         ));
     }
     Ok(folder)

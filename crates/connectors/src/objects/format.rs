@@ -111,7 +111,9 @@ impl Format {
             ) => json::to_vec(&plain.value(whole)),
             (Encoding::Lines { .. }, Value::Bytes(bytes)) => bytes.clone(),
             (Encoding::Lines { .. }, _) => {
-                return Err(Error::data("its value is no bytes; use ByteArrayConverter"));
+                return Err(Error::data(
+                    "its value is not a byte array; use ByteArrayConverter",
+                ));
             }
             #[cfg(any(feature = "avro", feature = "parquet"))]
             _ => {

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-const FENCED: &str = "another task has written this partition in the meantime";
+const FENCED: &str = "another task has written to this partition in the meantime";
 
 pub(super) struct Journal {
     store: Arc<dyn ObjectStore>,
@@ -97,8 +97,8 @@ impl Journal {
             && stored != found
         {
             return Err(Error::halt(format!(
-                "the offset in {} belongs to the topic with the id {stored}, and this topic has the id {found}: it was \
-                 made again, or is in another cluster. Stop the connector, reset or set its offsets, and resume it",
+                "the offset in {} belongs to the topic with the id {stored}, and this topic has the id {found}: it \
+                 was recreated, or is in another cluster. Stop the connector, reset or set its offsets, and resume it",
                 self.folder
             )));
         }

@@ -85,7 +85,7 @@ impl<L: Layout> SinkConnector for Connector<L> {
         let memory = Setting::long("buffer.bytes")
             .default("67108864")
             .at_least(1);
-        L::config().define(memory.doc("Memory for the waiting records of a task."))
+        L::config().define(memory.doc("Memory for the buffered records of a task."))
     }
 
     async fn start(config: Config, _: SinkConnectorContext) -> Result<Self, Error> {

@@ -24,13 +24,13 @@ impl Layout for Own {
                 Setting::int("flush.size")
                     .default("100000")
                     .at_least(1)
-                    .doc("A partition is written when so many records wait."),
+                    .doc("A partition is written once this many records are buffered."),
             )
             .define(
                 Setting::long("rotate.interval.ms")
                     .default("60000")
                     .at_least(1)
-                    .doc("The longest time that a record waits."),
+                    .doc("Maximum time that a record is buffered."),
             )
     }
 

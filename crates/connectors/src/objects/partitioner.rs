@@ -50,22 +50,22 @@ impl Partitioner {
             .define(
                 Setting::list("partition.field.name")
                     .default("")
-                    .doc("Fields that become folders."),
+                    .doc("Fields that become directories."),
             )
             .define(
                 Setting::string("path.format")
                     .default("")
-                    .doc("Folders by time, as a pattern of Joda-Time."),
+                    .doc("Time-based directories, as a pattern of Joda-Time."),
             )
             .define(
                 Setting::long("partition.duration.ms")
                     .default("-1")
-                    .doc("The time that one folder spans."),
+                    .doc("The time span of one directory."),
             )
             .define(
                 Setting::string("timezone")
                     .optional()
-                    .doc("The zone of the folders' times."),
+                    .doc("The time zone for directory names."),
             )
             .define(
                 Setting::string("locale")
@@ -135,7 +135,8 @@ impl Partitioner {
             "Record" => Clock::Record,
             _ => Clock::Field(config.get("timestamp.field")?),
         };
-        let format = DateFormat::new(&parts.join("'")).context("path.format is no pattern")?;
+        let format =
+            DateFormat::new(&parts.join("'")).context("path.format is not a valid pattern")?;
         Ok(Self::Time {
             format,
             duration_ms,
@@ -165,7 +166,7 @@ impl Partitioner {
                 let ms = *time_ms.insert(clock.read(record)?);
                 let local_us = ms.checked_mul(1000).and_then(|us| zone.local(us));
                 let local_ms =
-                    local_us.ok_or_else(|| Error::data("its time is beyond the calendar"))? / 1000;
+                    local_us.ok_or_else(|| Error::data("its timestamp is out of range"))? / 1000;
                 // The folder is named after the start of the record's period, in local time. The division rounds a
                 // time before 1970 up, as Confluent's `TimeBasedPartitioner` does.
                 names.extend(
@@ -212,7 +213,7 @@ impl Clock {
                 let ms = ms.or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
                 ms.ok_or_else(|| {
                     Error::data(format!(
-                        "its field {path} holds no timestamp, ISO 8601 text or milliseconds"
+                        "its field {path} is not a timestamp, an ISO 8601 string or milliseconds"
                     ))
                 })
             }
@@ -229,7 +230,7 @@ fn field_text(record: &SinkRecord, path: &str) -> Result<String, Error> {
             Ok(json::to_unquoted(value))
         }
         _ => Err(Error::data(format!(
-            "its field {path} holds no text, integer or boolean"
+            "its field {path} is not a string, integer or boolean"
         ))),
     }
 }

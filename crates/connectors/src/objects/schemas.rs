@@ -46,7 +46,7 @@ impl Schemas {
     /// file keeps its own and the status says so.
     pub(super) async fn conform(&mut self, topic: &str, draft: &mut Draft) -> Result<(), Error> {
         self.merge(topic, draft).await.context(format!(
-            "could not keep the schema of {topic} in the object store"
+            "could not save the schema of {topic} in the object store"
         ))
     }
 
@@ -93,8 +93,8 @@ impl Schemas {
                 // dot.
                 for column in fitting::fit(&mut merged, draft) {
                     let message = format!(
-                        "{topic}{column} has the values that do not fit the type which their field has in earlier \
-                         files; a reader finds that column if it merges the schemas of all files"
+                        "{topic}{column} holds the values that do not fit their field's type in earlier files; a \
+                         reader finds that column if it merges the schemas of all files"
                     );
                     self.context
                         .warnings()
@@ -105,7 +105,7 @@ impl Schemas {
             let shape = &mut draft.shape;
             if !merged.admits(shape) {
                 let message = format!(
-                    "a file of {topic} has other types than the earlier ones, so they are no longer one table"
+                    "a file of {topic} has different types than the earlier ones, so they are no longer one table"
                 );
                 self.context.warnings().set(topic, &message);
                 return Ok(());
@@ -123,7 +123,8 @@ impl Schemas {
             {
                 let message = format!(
                     "{topic}{field} had only integers or nulls in earlier files, and has another type from now on. A reader \
-                     that takes the types of the first file changes its values, so have it merge the schemas of all files"
+                     that takes the types of the first file changes its values, so configure it to merge the \
+                     schemas of all files"
                 );
                 self.context
                     .warnings()

@@ -309,7 +309,7 @@ fn of_items(array: Typed<'_>, items: &[Value], types: Types) -> Result<(Shape, V
 
 fn misfit(kind: Kind) -> Error {
     Error::data(format!(
-        "the value is no {kind:?} that Avro and Parquet can hold"
+        "the value is not a {kind:?} that Avro and Parquet can hold"
     ))
 }
 

@@ -40,7 +40,7 @@ impl Location {
             .define(
                 Setting::string("store.url")
                     .non_empty()
-                    .doc("s3://BUCKET/PREFIX, or a local folder."),
+                    .doc("s3://BUCKET/PREFIX, or a local directory."),
             )
             .define(
                 Setting::string("s3.endpoint")
@@ -68,7 +68,7 @@ impl Location {
             .define(
                 Setting::string("connection.ca.file")
                     .optional()
-                    .doc("PEM file of further authorities to trust."),
+                    .doc("PEM file of additional trusted CA certificates."),
             )
     }
 
@@ -94,7 +94,7 @@ impl Location {
                 )
             }
             Some(_) => Err(Error::config(
-                "store.url must be s3://BUCKET/PREFIX or a local folder",
+                "store.url must be s3://BUCKET/PREFIX or a local directory",
             )),
         }
     }
@@ -193,7 +193,7 @@ impl Location {
         match self {
             Self::Bucket(store) => Ok(store),
             Self::Folder(path) => {
-                let failed = format!("could not open the folder {path}");
+                let failed = format!("could not open the directory {path}");
                 tokio::fs::create_dir_all(&path).await.context(&failed)?;
                 let location = StoreLocation::open_folder(path.as_ref());
                 Ok(location

@@ -241,7 +241,7 @@ impl<L: Layout> Task<L> {
 async fn free_path(store: &dyn ObjectStore, stem: &str, extension: &str) -> Result<String, Error> {
     let path = format!("{stem}{extension}");
     match store
-        .head(&Path::parse(&path).context(format!("{path} is no path"))?)
+        .head(&Path::parse(&path).context(format!("{path} is not a valid path"))?)
         .await
     {
         Err(object_store::Error::NotFound { .. }) => Ok(path),

@@ -22,7 +22,7 @@ const MYSQL_DATA_ERRORS: [u16; 7] = [1364, 1366, 1300, 3819, 3854, 3988, 1644];
 /// The largest `wait_timeout` that MySQL accepts on every platform.
 const IDLE_SECONDS_MAX: u64 = 2_147_483;
 
-const SILENT: &str = "the database did not answer";
+const SILENT: &str = "the database did not respond";
 
 pub(super) struct Database {
     pub(super) dialect: Dialect,

@@ -102,13 +102,13 @@ impl Pager {
             .define(
                 Setting::string("timestamp.column.name")
                     .optional()
-                    .doc("A column that each change sets to the present time."),
+                    .doc("A column that each change sets to the current time."),
             )
-            .define(delay.doc("Time for transactions to commit."))
+            .define(delay.doc("Time to wait for transactions to commit."))
             .define(
                 Setting::boolean(identity::SETTING)
                     .default("true")
-                    .doc("Halts at an offset of another server, database or column."),
+                    .doc("Fails on an offset from another server, database or column."),
             )
             .define(
                 Setting::int("batch.max.rows")
@@ -120,7 +120,7 @@ impl Pager {
                 Setting::long("poll.interval.ms")
                     .default("5000")
                     .at_least(1)
-                    .doc("Pause when there are no new rows."),
+                    .doc("Polling interval when there are no new rows."),
             )
     }
 

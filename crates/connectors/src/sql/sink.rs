@@ -107,7 +107,7 @@ impl Writer for SqlSink {
             .define(
                 Setting::boolean("rounding.enabled")
                     .default("false")
-                    .doc("Lets columns round numbers and cut times."),
+                    .doc("Allows columns to round numbers and truncate times."),
             )
             .define(Merges::setting())
     }
@@ -300,7 +300,8 @@ impl SqlSink {
                 Ok(TableName(Some(schema.to_owned()), table.to_owned()))
             }
             _ => Err(Error::new(format!(
-                "{name} is no table of this database; use ${{table}} in table.name.format, or the transform RegexRouter"
+                "{name} is not a table in this database; use ${{table}} in table.name.format, or the \
+                 transform RegexRouter"
             ))),
         }
     }

@@ -171,6 +171,6 @@ pub(super) fn parse(dialect: Dialect, kind: Kind, cell: Vec<u8>) -> Option<Value
 
 pub(super) fn unreadable(column: &str, kind: &impl std::fmt::Debug) -> Error {
     Error::data(format!(
-        "the column {column} holds a value that is no {kind:?}; correct it, or CAST it in a query"
+        "the column {column} holds a value that is not a valid {kind:?}; correct it, or CAST it in a query"
     ))
 }

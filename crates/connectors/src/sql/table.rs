@@ -240,7 +240,7 @@ impl Table {
                 && capacity.changes(&cell.literal)
             {
                 return Err(Error::data(format!(
-                    "the column {} of type {column_type} would round or cut {:.60}; change its type or set \
+                    "the column {} of type {column_type} would round or truncate {:.60}; change its type or set \
                      rounding.enabled=true",
                     cell.name,
                     cell.literal.trim_start_matches('E')

@@ -243,7 +243,7 @@ async fn files_keep_the_fields_and_types_of_earlier_tasks_or_the_status_says_oth
         (
             j!({ "ä": 9_007_199_254_740_993_i64 }),
             j!({ "_": 9_007_199_254_740_993_i64 }),
-            "a file of t has other types",
+            "a file of t has different types",
         ),
         (
             j!({ "x": null }),

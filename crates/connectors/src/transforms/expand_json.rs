@@ -28,7 +28,7 @@ impl Expansion {
         if !text.starts_with(['{', '[']) {
             return Err("it is neither an object nor an array");
         }
-        let tree = json::from_slice(text.as_bytes()).map_err(|_| "it is no valid JSON")?;
+        let tree = json::from_slice(text.as_bytes()).map_err(|_| "it is not valid JSON")?;
         let schema = self
             .schema(name, &self.shape(&tree)?)?
             .ok_or("it is an empty array")?;

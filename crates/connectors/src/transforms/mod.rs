@@ -76,7 +76,7 @@ fn routing_text<'r>(row: &'r Struct, field: &str) -> Result<Option<&'r str>, Err
         Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text)),
         Some(_) => Err(Error::data(format!(
-            "route.by.field names {field}, which holds no text"
+            "route.by.field names {field}, which is not a string"
         ))),
     }
 }

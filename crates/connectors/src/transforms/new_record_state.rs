@@ -58,7 +58,7 @@ impl TransformPlugin for NewRecordState {
         let list = |name| Setting::list(name).default("");
         [
             word(MODE, modes)
-                .doc("The result of a delete event and of its tombstone; tombstone, unless set."),
+                .doc("How to handle a delete event and its tombstone; tombstone, unless set."),
             Setting::string("route.by.field")
                 .default("")
                 .doc("A field of the row whose text is the new topic."),
@@ -66,11 +66,11 @@ impl TransformPlugin for NewRecordState {
                 .doc("Fields of the envelope to add to the row, such as op or source.ts_ms:TIME."),
             Setting::string("add.fields.prefix")
                 .default("__")
-                .doc("The start of the names of added fields."),
+                .doc("The name prefix of added fields."),
             list("add.headers").doc("Fields of the envelope to add as headers."),
             Setting::string("add.headers.prefix")
                 .default("__")
-                .doc("The start of the names of added headers."),
+                .doc("The name prefix of added headers."),
             flag("replace.null.with.default", "true")
                 .doc("In a rewritten row, a null takes its field's default."),
             Setting::string("drop.fields.header.name")
@@ -274,7 +274,7 @@ impl NewRecordState {
         // wrong count.
         if values.len() != schema.fields().len() {
             return Err(Error::data(
-                "the row has another schema than its envelope says",
+                "the row's schema differs from the one in its envelope",
             ));
         }
         Ok(Struct::from_values(&schema, values))
@@ -286,7 +286,8 @@ fn row_of<'e>(event: &'e Struct, name: &str) -> Result<Option<&'e Struct>, Error
         None | Some(Value::Null) => Ok(None),
         Some(Value::Struct(row)) => Ok(Some(row)),
         Some(_) => Err(Error::data(format!(
-            "the field {name} of the change event is no struct; for MongoDB, set document.format=struct in the source"
+            "the field {name} of the change event is not a struct; for MongoDB, set document.format=struct \
+             in the source"
         ))),
     }
 }
@@ -318,7 +319,7 @@ impl DroppedFields {
             Some(Value::Array(names)) => names,
             Some(_) => {
                 return Err(Error::data(format!(
-                    "the header {} is no list of fields",
+                    "the header {} is not a list of fields",
                     self.header
                 )));
             }

@@ -77,7 +77,7 @@ impl TransformPlugin for EventRouter {
                 .default("")
                 .doc("Items COLUMN:header|envelope|partition, with :NAME to rename one."),
             word("table.field.additional.missing", &["error", "ignore"])
-                .doc("The result of such a column being absent."),
+                .doc("What to do if such a column is missing."),
             word(ON_UPDATE[0], levels)
                 .doc("An update is skipped with a line in the log, or is fatal; warn, unless set."),
             flag("table.expand.json.payload").doc("A payload of JSON text becomes a struct."),
@@ -85,12 +85,12 @@ impl TransformPlugin for EventRouter {
                 "table.json.payload.null.behavior",
                 &["ignore", "optional_bytes"],
             )
-            .doc("The form of its nulls."),
+            .doc("How nulls in the payload are represented."),
             word(
                 "table.json.payload.empty.array.behavior",
                 &["ignore", "optional_string"],
             )
-            .doc("The form of its empty arrays."),
+            .doc("How empty arrays in the payload are represented."),
             Adjustment::setting("field.name.adjustment.mode"),
             text("route.by.field", "aggregatetype").doc("The column from which the topic is made."),
             text("route.topic.regex", "(?<routedByValue>.*)")
@@ -205,7 +205,7 @@ impl Transform for EventRouter {
 
         let row = event.get("after").and_then(Value::as_struct);
         let row =
-            row.ok_or_else(|| Error::data("the field after of the outbox event is no struct"))?;
+            row.ok_or_else(|| Error::data("the field after of the outbox event is not a struct"))?;
         let route = routing_text(row, &self.route_column)?;
         let route = route.ok_or_else(|| {
             Error::data(format!(
@@ -341,8 +341,11 @@ impl EventRouter {
             }
             _ => None,
         };
-        ms.map(Some)
-            .ok_or_else(|| Error::data(format!("the column {name} of the outbox is no timestamp")))
+        ms.map(Some).ok_or_else(|| {
+            Error::data(format!(
+                "the column {name} of the outbox is not a timestamp"
+            ))
+        })
     }
 }
 
@@ -360,7 +363,7 @@ fn int32(row: &Struct, name: &str) -> Result<Option<i32>, Error> {
         Ok(number)
     } else {
         Err(Error::data(format!(
-            "the column {name} of the outbox holds no integer of 32 bits"
+            "the column {name} of the outbox does not hold a 32-bit integer"
         )))
     }
 }

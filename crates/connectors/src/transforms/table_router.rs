@@ -117,7 +117,7 @@ impl<const IS_BY_TABLE: bool> Transform for TableRouter<IS_BY_TABLE> {
             Value::Struct(key) => self.key(key, &route)?.into(),
             _ => {
                 return Err(Error::data(
-                    "the key is no struct; for such records use the transform RegexRouter",
+                    "the key is not a struct; for such records use the transform RegexRouter",
                 ));
             }
         };

@@ -165,7 +165,7 @@ impl TimezoneConverter {
             {
                 let unfit = || {
                     Error::data(format!(
-                        "{} holds no time that can be moved into {ZONE}",
+                        "{} does not hold a time that can be converted to {ZONE}",
                         field.name
                     ))
                 };

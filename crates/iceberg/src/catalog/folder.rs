@@ -62,7 +62,7 @@ impl Folder {
         let number = hint
             .trim()
             .parse()
-            .map_err(|_| io::Error::other(format!("{HINT} holds no number")))?;
+            .map_err(|_| io::Error::other(format!("{HINT} does not contain a number")))?;
         let path = version_path(&folder, number);
         Ok(Some(Version {
             number,
@@ -137,7 +137,7 @@ impl Folder {
         let missing = || io::Error::other(format!("there is no table {successor}"));
         let new: Value = serde_json::from_str(&self.current(successor)?.ok_or_else(missing)?.json)?;
         if self.current(kept)?.is_some() {
-            return Err(io::Error::other(format!("there is a table {kept} already")));
+            return Err(io::Error::other(format!("the table {kept} already exists")));
         }
 
         let folder = self.make_folder(name)?;

@@ -75,7 +75,8 @@ impl Login {
             }
             (true, None, None) => Self::signature(properties, remote),
             _ => Err(Error::config(
-                "iceberg.catalog.credential, iceberg.catalog.token and iceberg.catalog.rest.sigv4-enabled exclude each other",
+                "iceberg.catalog.credential, iceberg.catalog.token and iceberg.catalog.rest.sigv4-enabled are \
+                 mutually exclusive",
             )),
         }
     }
@@ -145,7 +146,7 @@ impl Login {
                     .get_credential()
                     .await
                     .map_err(|error| klamm_remote::describe(&error));
-                let credential = credential.retriable("could not get credentials of AWS")?;
+                let credential = credential.retriable("could not get AWS credentials")?;
 
                 // The signer takes only `object_store`'s own request. So it signs a copy, which borrows the headers
                 // and gives them back with the signature.
@@ -165,7 +166,7 @@ impl Login {
                 let known_body_digest = None;
                 AwsAuthorizer::new(&credential, service, region)
                     .try_authorize(&mut signed, known_body_digest)
-                    .context("could not sign")?;
+                    .context("could not sign the request")?;
                 std::mem::swap(signed.headers_mut(), request.headers_mut());
                 return Ok(());
             }
@@ -205,11 +206,11 @@ async fn fetch_token(
         request
             .body(form.to_owned())
             .build()
-            .context("could not ask for a token")?,
+            .context("could not request a token")?,
     )
     .await?;
     if answer.status != 200 {
-        return Err(answer.refusal("give a token for iceberg.catalog.credential"));
+        return Err(answer.refusal("issue a token for iceberg.catalog.credential"));
     }
 
     // The parser's error could quote the token.
@@ -221,7 +222,7 @@ async fn fetch_token(
 
 fn bearer(token: &str) -> Result<HeaderValue, Error> {
     let mut header = HeaderValue::try_from(format!("Bearer {token}"))
-        .context("the catalog's token is no valid header")?;
+        .context("the catalog's token is not a valid header")?;
     header.set_sensitive(true);
     Ok(header)
 }

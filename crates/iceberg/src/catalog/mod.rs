@@ -89,7 +89,7 @@ pub(crate) fn open(
             Ok(Box::new(folder::Folder::new(path)?))
         }
         (None, _) => Err(Error::config(
-            "iceberg.catalog.uri must name a REST catalog, unless iceberg.catalog.warehouse is a local folder",
+            "iceberg.catalog.uri must name a REST catalog, unless iceberg.catalog.warehouse is a local directory",
         )),
     }
 }

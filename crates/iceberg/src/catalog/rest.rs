@@ -83,7 +83,9 @@ impl Rest {
                 .ok()
                 .zip(HeaderValue::try_from(value).ok());
             let (name, value) = header.ok_or_else(|| {
-                Error::config(format!("iceberg.catalog.header.{name} is no valid header"))
+                Error::config(format!(
+                    "iceberg.catalog.header.{name} is not a valid header"
+                ))
             })?;
             headers.insert(name, value);
         }
@@ -132,7 +134,7 @@ impl Rest {
         let Config {
             mut defaults,
             overrides,
-        } = answer.parsed("tell its configuration")?;
+        } = answer.parsed("return its configuration")?;
         defaults.extend(self.given.clone().into_iter().chain(overrides));
         Ok(self.configured.get_or_init(|| defaults))
     }
@@ -301,7 +303,7 @@ impl Catalog for Rest {
 
         if renamed.is_err() && has_moved {
             self.rename(kept, name).context(format!(
-                "the table {name} is now {kept}, and could not get its name back"
+                "the table {name} is now {kept}, and could not be renamed back"
             ))?;
         }
         renamed
@@ -342,7 +344,7 @@ impl Answer {
         // The parser's own message could quote credentials.
         serde_json::from_slice(&self.body).map_err(|error| {
             Error::retriable(format!(
-                "{} did not {action}: its answer is invalid at column {}",
+                "{} did not {action}: its response is invalid at column {}",
                 self.origin,
                 error.column()
             ))
@@ -370,7 +372,7 @@ impl Answer {
         let refusal = self.refusal(&format!("create {name}"));
         if self.status == 400 && self.reason().to_lowercase().contains("location") {
             return Error::new(format!(
-                "{refusal}; set table.location to a folder for new tables"
+                "{refusal}; set table.location to a directory for new tables"
             ));
         }
         refusal
@@ -393,7 +395,7 @@ impl Answer {
 
 pub(super) async fn exchange(client: &Client, request: Request) -> Result<Answer, Error> {
     let origin = request.url().origin().ascii_serialization();
-    let away = format!("{origin} does not answer");
+    let away = format!("{origin} is not responding");
     let mut response = client
         .execute(request)
         .await
@@ -410,7 +412,7 @@ pub(super) async fn exchange(client: &Client, request: Request) -> Result<Answer
         body.extend_from_slice(&chunk);
         if body.len() > METADATA_BYTES_MAX {
             return Err(Error::new(format!(
-                "an answer of {origin} has more than {METADATA_BYTES_MAX} bytes"
+                "a response from {origin} is larger than {METADATA_BYTES_MAX} bytes"
             )));
         }
     }

@@ -39,7 +39,10 @@ pub(crate) fn scan(
 ) -> Result<(), Error> {
     let failed = || format!("could not read {}", file.path);
     if !file.format.eq_ignore_ascii_case("parquet") {
-        return Err(Error::new(format!("{}: it is no Parquet file", failed())));
+        return Err(Error::new(format!(
+            "{}: it is not a Parquet file",
+            failed()
+        )));
     }
 
     let (tail, metadata) = footer(files, file)?;
@@ -233,7 +236,10 @@ impl Node {
         let info = field.get_basic_info();
         let first_leaf = *next_leaf;
         if !info.has_id() || info.repetition() == Repetition::REPEATED {
-            return Err(unsupported(field, "has no id, or is a list of an old form"));
+            return Err(unsupported(
+                field,
+                "has no id, or is a list in a legacy format",
+            ));
         }
 
         let present = definition + i16::from(field.is_optional());
@@ -357,7 +363,7 @@ fn assemble(
     cursors: &mut [Option<Cursor>],
     count: usize,
 ) -> Parsed<(Bytes, Vec<usize>)> {
-    let damaged = || ParquetError::General("its columns do not fit together".to_owned());
+    let damaged = || ParquetError::General("its columns are inconsistent".to_owned());
     for cursor in cursors.iter_mut().flatten() {
         if cursor.read(count)? != count {
             return Err(damaged());

@@ -228,7 +228,7 @@ impl TryFrom<String> for Transform {
         let found = found
             .or(number("bucket").map(Self::Bucket))
             .or(number("truncate").map(Self::Truncate));
-        found.ok_or_else(|| format!("{text} is no partition transform"))
+        found.ok_or_else(|| format!("{text} is not a partition transform"))
     }
 }
 

@@ -236,7 +236,7 @@ impl FromStr for Primitive {
         named
             .or_else(decimal)
             .or_else(fixed)
-            .ok_or_else(|| format!("{text} is no type of Iceberg's version 2"))
+            .ok_or_else(|| format!("{text} is not an Iceberg version 2 type"))
     }
 }
 

@@ -29,7 +29,7 @@ fn fields(text: &str, depth: usize) -> Result<Vec<Field>, String> {
                 .iter()
                 .any(|field| field.name.eq_ignore_ascii_case(name))
         {
-            return Err(format!("the name '{name}' is empty or comes twice"));
+            return Err(format!("the name '{name}' is empty or duplicated"));
         }
         fields.push(Field::optional(
             name,

@@ -77,7 +77,7 @@ impl<'w> StructWriter<'w> {
             _ => input.members(|name, value| match name.scalar() {
                 Scalar::Text(name) => self.put(name, value),
                 _ => Err(Misfit::new(
-                    "a map whose keys are no texts cannot be a struct",
+                    "a map whose keys are not strings cannot be a struct",
                 )),
             }),
         }
@@ -346,7 +346,7 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
                 let mut keys: Vec<_> = row::Cells(&out[start..]).step_by(2).collect();
                 keys.sort_unstable_by(|a, b| a.order(*b));
                 if keys.windows(2).any(|two| two[0] == two[1]) {
-                    return Err(Misfit::new("the map has a key twice"));
+                    return Err(Misfit::new("the map has a duplicate key"));
                 }
             }
             Ok(())

@@ -32,7 +32,7 @@ pub(super) fn is_event(
     match remembered {
         Some(true) => Ok(true),
         Some(false) if looks_like_event(value, record) => Err(Error::data(
-            "the record looks like a change event, and the table was made for plain rows; set value.envelope to \
+            "the record looks like a change event, and the table was created for plain rows; set value.envelope to \
              debezium or none",
         )),
         Some(false) => Ok(false),
@@ -67,7 +67,7 @@ fn looks_like_event(value: Input<'_>, record: &SinkRecord) -> bool {
 pub(super) fn row<'r>(event: Input<'r>, record: &SinkRecord) -> Result<Input<'r>, Error> {
     let Some(Scalar::Text(operation)) = event.field("op").map(Input::scalar) else {
         return Err(Error::data(
-            "the record is no change event: it has no field op",
+            "the record is not a change event: it has no field op",
         ));
     };
     match (operation, event.field("after")) {

@@ -154,7 +154,7 @@ impl Wanted {
 
         match changed.schema.all_fields().len() {
             0 => Err(Error::data(
-                "the record has no field with a value, so no table can be made for it",
+                "the record has no field with a value, so no table can be created for it",
             )),
             // A table that is above the limit already must not grow. With nothing found, the one new column is the
             // rescue column, which may exceed the limit because it takes the fields that get no column.

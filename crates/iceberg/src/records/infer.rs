@@ -193,7 +193,9 @@ fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>
 
     let member = |name: Input<'_>, value| match name.scalar() {
         Scalar::Text(name) => add(name, value),
-        _ => Err(Error::data("a map whose keys are no texts needs a schema")),
+        _ => Err(Error::data(
+            "a map whose keys are not strings needs a schema",
+        )),
     };
     if let Some(added) = input.members(member) {
         return added.map(|()| Some(Type::Struct(fields)));

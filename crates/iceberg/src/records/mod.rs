@@ -153,7 +153,7 @@ fn input<'r>(
     let parsed = tape.parse(data.value.as_bytes().ok_or_else(unfit)?, DEPTH_MAX);
     parsed.map(Input::Json).map_err(|error| {
         Error::data(format!(
-            "the {part} is no valid JSON at byte {}",
+            "the {part} is not valid JSON at byte {}",
             error.offset()
         ))
     })

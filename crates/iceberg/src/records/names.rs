@@ -284,7 +284,7 @@ fn stored_mapping(metadata: &Metadata) -> Result<Vec<Mapped>, Error> {
     };
     serde_json::from_str(json).map_err(|error| {
         Error::halt(format!(
-            "the table's property {MAPPING} is no name mapping: {error}"
+            "the table's property {MAPPING} is not a valid name mapping: {error}"
         ))
     })
 }

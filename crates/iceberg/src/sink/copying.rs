@@ -33,7 +33,7 @@ impl Feed {
     ) -> Result<(), Error> {
         if self.partitions.iter().any(|partition| *partition > 0) {
             return Err(Error::new(
-                "its topic has several partitions, so its rows and its migrations have no order",
+                "its topic has several partitions, so its rows and schema changes are not ordered",
             ));
         }
 

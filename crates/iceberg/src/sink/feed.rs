@@ -262,14 +262,22 @@ impl Feed {
                 Ok(Added::Rescued(reason)) => self.warn_of_rescue(&reason),
                 Ok(Added::Tombstone) => self.context.warnings().set(
                     "tombstones",
-                    "records without a value make no row; mode=upsert deletes by them, and kafka.columns=key keeps them",
+                    "records without a value produce no row; mode=upsert deletes by them, and \
+                     kafka.columns=key keeps them",
                 ),
                 Ok(Added::Needs(wanted)) => {
                     // The waiting rows were made for the old columns, and are read again unless they fit the new
                     // ones.
                     match rows.prepare_table(&self.target, wanted).await {
                         Ok(_) if rows.has_skipped_deletes => self.rewind(),
-                        Ok(new) if rows.columns.as_ref().is_none_or(|old| old.fit(&new.shape.schema)) => rows.columns = Some(new),
+                        Ok(new)
+                            if rows
+                                .columns
+                                .as_ref()
+                                .is_none_or(|old| old.fit(&new.shape.schema)) =>
+                        {
+                            rows.columns = Some(new)
+                        }
                         Ok(_) => self.rewind(),
                         Err(error) => self.recover(error)?,
                     }
@@ -277,15 +285,21 @@ impl Feed {
                 }
                 Err(error) if !error.is_data() => return Err(error),
                 // A copy must not lack a row, so it has no dead letters. Its table waits instead.
-                Err(error) if self.settings.copy.is_some() => return Err(self.explain(record, &error, Needs::new()).await),
-                Err(_) if self.rejected.contains(&(record.original_partition, record.offset)) => {}
+                Err(error) if self.settings.copy.is_some() => {
+                    return Err(self.explain(record, &error, Needs::new()).await);
+                }
+                Err(_)
+                    if self
+                        .rejected
+                        .contains(&(record.original_partition, record.offset)) => {}
                 Err(error) => {
                     let needs = rows.needs(record);
                     let error = self.explain(record, &error, needs).await;
                     self.context.reject(record, error).await?;
                     // Beyond this bound, a rewind may send a record to the dead-letter queue twice.
                     if self.rejected.len() < REJECTED_MAX {
-                        self.rejected.insert((record.original_partition, record.offset));
+                        self.rejected
+                            .insert((record.original_partition, record.offset));
                     }
                 }
             }

@@ -103,7 +103,8 @@ impl Resume {
             {
                 let message = format!(
                     "retention has removed the last record that the table has of {partition}, and its leader has \
-                     changed or restarted since. If its log was cut then, as by a power cut, the table lacks records"
+                     changed or restarted since. If its log was truncated then, for example by a power failure, the \
+                     table lacks records"
                 );
                 context
                     .warnings()
@@ -169,9 +170,11 @@ impl Resume {
             )
         };
         Err(Error::halt(format!(
-            "{partition} has another record at offset {offset} than the table has: its log was cut and has grown \
+            "{partition} has a different record at offset {offset} than the table: its log was truncated and has \
+             grown \
              again, so the table has records that the topic has lost, and lacks their successors. Run klamm table \
-             rebuild {topic}; or stop the connector and set its offset to the first record after the cut{otherwise}"
+             rebuild {topic}; or stop the connector and set its offset to the first record after the truncation \
+             point{otherwise}"
         )))
     }
 }
@@ -195,7 +198,8 @@ pub(super) async fn check_epochs(
             && offset >= end
         {
             return Err(Error::halt(format!(
-                "{partition} has lost the offsets {end} to {offset}, which the table has: its log was cut, and other \
+                "{partition} has lost the offsets {end} to {offset}, which the table has: its log was truncated, \
+                 and other \
                  records get these offsets. Run klamm table rebuild {}; or stop the connector and set its offset to {end}",
                 partition.topic
             )));

@@ -111,11 +111,11 @@ pub(super) fn definition() -> ConfigDef {
         text("iceberg.catalog.uri", "The URL of a REST catalog."),
         text(
             "iceberg.catalog.warehouse",
-            "The catalog's warehouse; without a catalog, an existing local folder.",
+            "The catalog's warehouse; without a catalog, an existing local directory.",
         ),
         Setting::password("iceberg.catalog.credential").optional().doc("ID:SECRET of an OAuth2 client."),
         Setting::password("iceberg.catalog.token").optional().doc("A bearer token for the catalog."),
-        text("iceberg.catalog.oauth2-server-uri", "The URL that gives tokens, unless the catalog does."),
+        text("iceberg.catalog.oauth2-server-uri", "The token endpoint, if it is not the catalog's own."),
         text("iceberg.catalog.scope", "The scope of tokens; the default is catalog."),
         Setting::boolean("iceberg.catalog.rest.sigv4-enabled")
             .default("false")
@@ -136,20 +136,20 @@ pub(super) fn definition() -> ConfigDef {
         Setting::string("value.envelope")
             .default("auto")
             .one_of(&["auto", "debezium", "none"])
-            .doc("Whether the values of upserts are change events; auto goes by the table's first record."),
+            .doc("Whether the values of upserts are change events; auto decides from the table's first record."),
         Setting::string("unavailable.values")
             .default("fail")
             .one_of(&["fail", "null"])
-            .doc("What becomes of a value that an event leaves out as unchanged, if its key has no row."),
+            .doc("How to handle a value that an event omits as unchanged, if its key has no row."),
         text(
             "rescue.column",
-            "A column for the values that fit no other, as JSON. Without it, their record is bad.",
+            "A column for the values that fit no other, as JSON. Without it, such a record is invalid.",
         ),
-        text("start.offsets", "PARTITION:OFFSET, with commas between them. Earlier records make no rows."),
+        text("start.offsets", "PARTITION:OFFSET, separated by commas. Earlier records are skipped."),
         Setting::list(ACCEPTED_STARTS)
             .default("")
             .doc("Topics whose tables need no warning that they began after the first records were deleted."),
-        text("table.location", "A folder for new tables, if the catalog does not choose one."),
+        text("table.location", "A directory for new tables, if the catalog does not choose one."),
         text("columns", "Columns with their types, such as: id long, price decimal(9,2), tags list<string>."),
         Setting::list("kafka.columns")
             .default("")
@@ -158,15 +158,15 @@ pub(super) fn definition() -> ConfigDef {
         Setting::boolean(DROPS).default("false").doc("Whether a table loses the columns that its source drops."),
         text("partition.by", "The partitions of a new table, such as: day(placed), bucket(16, id)."),
         number("commit.interval.ms", "60000", 1000, "The time between a task's commits."),
-        number("buffer.bytes", "33554432", 1024, "Memory for the waiting rows of a task."),
-        number("upkeep.interval.ms", "60000", 0, "The time between rounds of upkeep; 0 turns it off."),
+        number("buffer.bytes", "33554432", 1024, "Memory for the buffered rows of a task."),
+        number("upkeep.interval.ms", "60000", 0, "The interval between table maintenance runs; 0 turns it off."),
         number(
             "upkeep.orphan.age.ms",
             "3600000",
             1000,
             "The age at which the files of a failed commit are removed.",
         ),
-        text("scratch.dir", "The folder for temporary files, such as the index of keys."),
+        text("scratch.dir", "The directory for temporary files, such as the key index."),
     ];
     // `Destination` adds the settings of a sink that is a part of a database's copy.
     settings
@@ -257,8 +257,8 @@ impl Settings {
             || !self.partitioning.is_empty();
         if self.copy.is_some() && (has_own_columns || !self.evolves || !self.shaping.is_upsert) {
             return Err(Error::config(
-                "the tables of a copy follow their source, so it needs mode=upsert and schema.evolve, and takes no \
-                 columns, kafka.columns, rescue.column or partition.by",
+                "the tables of a copy follow their source, so it needs mode=upsert and schema.evolve, and does not \
+                 accept columns, kafka.columns, rescue.column or partition.by",
             ));
         }
         let is_rescue = |column: &str| self.declared.rescue.as_deref() == Some(column);
@@ -365,9 +365,8 @@ fn start_offsets(text: &str) -> Result<BTreeMap<i32, i64>, Error> {
     };
     let items = text.split(',').filter(|item| !item.trim().is_empty());
     let offsets: Option<_> = items.map(parse).collect();
-    offsets.ok_or_else(|| {
-        Error::config("start.offsets must be PARTITION:OFFSET, with commas between them")
-    })
+    offsets
+        .ok_or_else(|| Error::config("start.offsets must be PARTITION:OFFSET, separated by commas"))
 }
 
 fn extras(config: &Config) -> Result<Vec<(Extra, &'static str)>, Error> {

@@ -209,7 +209,7 @@ impl Task {
                 Ok(_) => self.context.warnings().clear(&subject),
                 Err(error) => self.context.warnings().set(
                     &subject,
-                    &format!("the upkeep of the table of {topic} failed: {error}"),
+                    &format!("maintenance of the table for {topic} failed: {error}"),
                 ),
             }
             let has_more_to_merge = matches!(outcome, Ok(true));

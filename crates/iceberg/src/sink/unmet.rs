@@ -30,7 +30,7 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
     );
 
     if !settings.partitioning.is_empty() && !has_partitions(settings, table, &shape)? {
-        unmet.push("it has other partitions than partition.by names".to_owned());
+        unmet.push("its partitioning differs from partition.by".to_owned());
     }
 
     // `format-version` is given as a property, but a catalog does not store it as one.
@@ -48,7 +48,7 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
     }
 
     Ok(Some(format!(
-        "the table {} exists, and does not follow the settings: {}. Leave them out, or apply them with klamm \
+        "the table {} exists and does not match the settings: {}. Remove them, or apply them with klamm \
          table rebuild {topic}",
         table.target.name,
         unmet.join("; ")

@@ -246,7 +246,7 @@ impl Table {
             }
             if began.elapsed() > COMMIT_TIME_MAX {
                 return Err(Error::retriable(format!(
-                    "other writers of {} have come first for {COMMIT_TIME_MAX:?}",
+                    "other writers of {} have kept committing first for {COMMIT_TIME_MAX:?}",
                     self.target.name
                 )));
             }

@@ -25,7 +25,7 @@ use crate::format::row::{Cell, Fields};
 use crate::format::schema::STAMP_ID;
 use crate::limits::INDEX_BUFFER_ENTRIES;
 
-const INDEX_FAILED: &str = "could not keep the index of keys in scratch.dir";
+const INDEX_FAILED: &str = "could not store the key index in scratch.dir";
 
 pub(super) struct Upserts {
     pub(super) hasher: Hasher,

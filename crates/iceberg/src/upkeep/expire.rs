@@ -209,7 +209,7 @@ fn remove_expired(table: &mut Table, now_ms: i64) -> Result<Vec<Snapshot>, Error
         }
     }
     Err(Error::retriable(
-        "no snapshot could expire, because other writers came first each time",
+        "no snapshot could expire, because other writers committed first each time",
     ))
 }
 

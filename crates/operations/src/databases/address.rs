@@ -69,7 +69,7 @@ impl Address {
             "mongodb" | "mongodb+srv" => Engine::MongoDb,
             _ => {
                 return Err(InvalidCopy::new(
-                    "a database's URL begins with postgresql://, mysql://, mariadb:// or mongodb://",
+                    "a database URL must begin with postgresql://, mysql://, mariadb:// or mongodb://",
                 ));
             }
         };
@@ -81,7 +81,8 @@ impl Address {
         if hosts.is_empty() || database.is_empty() || database.contains('@') || query.contains('@')
         {
             return Err(InvalidCopy::new(format!(
-                "a database's URL is {scheme}://USER@HOST:PORT/DATABASE; write /, ? and @ in a password as %2F, %3F \
+                "a database URL must have the form {scheme}://USER@HOST:PORT/DATABASE; write /, ? and @ in a \
+                 password as %2F, %3F \
                  and %40"
             )));
         }

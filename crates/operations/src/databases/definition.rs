@@ -228,7 +228,8 @@ fn check_name(name: &str) -> Result<(), InvalidCopy> {
         return Ok(());
     }
     Err(InvalidCopy(format!(
-        "a copy's name begins with a letter, and has up to {NAME_BYTES_MAX} lower-case letters, digits and underscores"
+        "a copy's name must begin with a letter and have at most {NAME_BYTES_MAX} lower-case letters, digits \
+         and underscores"
     )))
 }
 
@@ -250,7 +251,7 @@ fn add_setting(
         ["name", "connector.class", NAME].contains(&setting) || MANAGED.contains(&setting);
     if is_fixed || FORBIDDEN.iter().any(|start| setting.starts_with(start)) {
         return Err(InvalidCopy(format!(
-            "a copy cannot have its own {given}; create the connectors yourself if you need it"
+            "a copy cannot override {given}; create the connectors yourself if you need it"
         )));
     }
     settings.insert(setting.to_owned(), value.to_owned());
@@ -361,7 +362,7 @@ fn server(from: &Address) -> Result<Settings, InvalidCopy> {
             (Engine::MySql, "ssl-mode") => "database.ssl.mode".to_owned(),
             _ => {
                 return Err(InvalidCopy(format!(
-                    "the source's URL has the unknown option {key}; give the connector's setting in its place"
+                    "the source's URL has the unknown option {key}; use the connector setting instead"
                 )));
             }
         };
@@ -435,7 +436,7 @@ fn iceberg(name: &str, catalog: &str) -> Result<Settings, InvalidCopy> {
         ]));
     } else {
         return Err(InvalidCopy::new(
-            "iceberg: needs a REST catalog's URL without a login, or a folder's absolute path",
+            "iceberg: needs a REST catalog's URL without credentials, or an absolute directory path",
         ));
     }
     Ok(all)

@@ -60,7 +60,9 @@ impl Tables for MongoDb {
         visit: Visit<'_>,
     ) -> Result<(), Error> {
         let filter = match condition.and_then(|digits| from_hex(digits.as_bytes())) {
-            Some(bytes) => RawDocumentBuf::from_bytes(bytes).context("the filter is no BSON")?,
+            Some(bytes) => {
+                RawDocumentBuf::from_bytes(bytes).context("the filter is not valid BSON")?
+            }
             None => RawDocumentBuf::new(),
         };
         let mut on_document = |raw: &RawDocument| {
@@ -69,7 +71,7 @@ impl Tables for MongoDb {
                 .iter()
                 .map(|column| cell(raw, *column == ID));
             let row = row.collect::<Option<_>>();
-            visit(row.ok_or_else(|| Error::new("a document has no _id, or is no valid BSON"))?)
+            visit(row.ok_or_else(|| Error::new("a document has no _id, or is not valid BSON"))?)
         };
 
         let TableName { schema, table } = &reading.table;

@@ -48,13 +48,13 @@ impl CopySettings {
             .define(
                 Setting::string(copy::NAME)
                     .default("")
-                    .doc("The copy that this connector is a part of; klamm database copy sets it."),
+                    .doc("The database copy that this connector belongs to; klamm database copy sets it."),
             )
             .define(
                 Setting::long(BUDGET)
                     .default("36000000")
                     .at_least(1)
-                    .doc("The rows that a copy's snapshots beside the stream may read in an hour."),
+                    .doc("Maximum rows per hour that a copy's snapshots read while streaming."),
             )
             .define(Setting::long(COMPARE_INTERVAL).optional().doc(
                 "How often a copy compares each table in the background; 0 turns that off. The default is one day, \
@@ -78,7 +78,7 @@ impl CopySettings {
                     .doc("A copy's task drops its slot and reads nothing; klamm database sets it."),
             )
             .define(Setting::boolean(NEW).default("false").doc(
-                "A check refuses what another copy of this name has left; klamm database sets it.",
+                "Validation rejects leftovers from another copy with this name; klamm database sets it.",
             ))
     }
 

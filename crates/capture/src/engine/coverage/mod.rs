@@ -150,7 +150,7 @@ impl Coverage {
         CopySettings::config()
             .define(list(
                 ACCEPTED_IDS,
-                "The ids of gaps that the status need no longer show.",
+                "The ids of accepted gaps, which the status no longer shows.",
             ))
             .define(list(
                 ACCEPTED_TABLES,
@@ -158,7 +158,7 @@ impl Coverage {
             ))
             .define(
                 Setting::boolean(ACCEPTED_RENAMES).default("false").doc(
-                    "A table's renamed column is no gap, since the topics' readers follow it.",
+                    "A table's renamed column is not a gap, since the topics' readers follow it.",
                 ),
             )
             .define(

@@ -111,7 +111,7 @@ impl Writer for DebeziumSink {
 fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
     if record.value.value.field("op").is_none() {
         return Err(Error::data(
-            "it is no change event; mongodb-sink writes other records",
+            "it is not a change event; mongodb-sink writes other records",
         ));
     }
 
@@ -132,7 +132,7 @@ fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
         Change::Put(row) => {
             let mut fields = row
                 .fields()
-                .ok_or_else(|| Error::data("its field `after` is no row"))?;
+                .ok_or_else(|| Error::data("its field `after` is not a row"))?;
             // The columns of the key are stored only within `_id`.
             fields.retain(|(name, _)| !key.contains_key(name));
             if fields.iter().any(|(name, _)| *name == "_id") {

@@ -89,7 +89,7 @@ impl Format {
             Value::String(text) if self.is_json => extended_json::read(text).map(Some),
             _ => self.timestamps.value(id).map(Some),
         }
-        .map_err(|error| Error::data(format!("its key is no _id: {error}")))
+        .map_err(|error| Error::data(format!("its key is not a valid _id: {error}")))
     }
 
     /// Returns the fields that have values, and whether others are to keep theirs.
@@ -98,7 +98,7 @@ impl Format {
             && self.is_json
         {
             let Bson::Document(fields) = extended_json::read(text)? else {
-                return Err(Error::data("it is no JSON object"));
+                return Err(Error::data("it is not a JSON object"));
             };
             return Ok((fields, false));
         }
@@ -139,7 +139,7 @@ fn check_timestamps(fields: &Document) -> Result<(), Error> {
     };
     match fields.iter().find(|(_, value)| is_zero(value)) {
         Some((name, _)) => Err(Error::data(format!(
-            "{name} is the timestamp 0, which MongoDB replaces by the present time"
+            "{name} is the timestamp 0, which MongoDB replaces with the current time"
         ))),
         None => Ok(()),
     }

@@ -214,7 +214,7 @@ impl Task<'_> {
         let time = self
             .position
             .reached()
-            .ok_or_else(|| Error::new("the stream's token names no time"))?;
+            .ok_or_else(|| Error::new("the resume token has no timestamp"))?;
         let last = job
             .after
             .first()

@@ -89,7 +89,7 @@ impl Reader for DebeziumSource {
             .fold(ConfigDef::new(), ConfigDef::define))
         .define(
             choice("capture.mode", MODES)
-                .doc("The whole documents that an update or a delete has."),
+                .doc("Which full documents update and delete events include."),
         )
         .define(
             Setting::list(EXCLUDED)
@@ -98,7 +98,7 @@ impl Reader for DebeziumSource {
         )
         .define(
             choice("collection.drop.behavior", &["warn", "halt"])
-                .doc("The result of a dropped or renamed collection."),
+                .doc("What to do when a collection is dropped or renamed."),
         )
         .define(
             Setting::boolean("extended.headers.enabled")

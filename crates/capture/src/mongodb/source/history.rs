@@ -13,7 +13,8 @@ use super::position::{Position, malformed};
 use crate::mongodb::failure::Failure;
 use crate::mongodb::server::Primary;
 
-pub(super) const BEHIND_MONGOS: &str = "a mongos shows no oplog, so a restore of this cluster from a backup may go \
+pub(super) const BEHIND_MONGOS: &str = "a mongos does not expose the oplog, so a restore of this cluster from a \
+    backup may go \
     unnoticed; after one, reset the connector's offsets";
 
 pub(super) struct History {
@@ -61,7 +62,7 @@ impl History {
         let stop = |reason: String| Err(halt(&reason).into());
         if position.deployment != self.deployment {
             return stop(format!(
-                "the offsets are those of {}, and this is {}",
+                "the offsets belong to {}, and this is {}",
                 position.deployment, self.deployment
             ));
         }
@@ -86,7 +87,7 @@ impl History {
         stop(match entry(primary, rawdoc! {}, oldest_first).await? {
             Some((oldest, _)) if oldest > time => format!(
                 "the oplog no longer reaches back to the stored position {stored}, so changes are lost; it is too small, \
-                 or the replica set was made anew"
+                 or the replica set was recreated"
             ),
             _ => format!(
                 "the oplog does not have the entry {stored}, so the server was restored from a backup, or is another one"

@@ -118,7 +118,7 @@ impl Reader for Source {
                 .non_empty()
                 .doc("Topics are named PREFIX.DATABASE.COLLECTION."),
             choice("capture.scope", &["deployment", "database"])
-                .doc("The reach of the change stream."),
+                .doc("The scope of the change stream."),
             Setting::string("capture.target")
                 .optional()
                 .doc("The database, for capture.scope=database."),
@@ -127,14 +127,14 @@ impl Reader for Source {
             choice("capture.mode", modes)
                 .doc("With pre-images, updates and deletes have the old document."),
             choice("capture.mode.full.update.type", &["lookup", "post_image"])
-                .doc("An update has the present document, or exactly the one that it left."),
+                .doc("Whether an update includes the current document or its exact post-image."),
             choice("document.format", &["struct", "json"])
                 .doc("A document is a struct, or Extended JSON text."),
             Setting::boolean("tombstones.on.delete")
                 .default("true")
                 .doc("A tombstone follows each delete event."),
             choice("collection.drop.behavior", &["halt", "warn"])
-                .doc("The result of a dropped or renamed collection."),
+                .doc("What to do when a collection is dropped or renamed."),
         ]
         .into_iter()
         .fold(Server::config(), ConfigDef::define)
@@ -245,13 +245,13 @@ impl Reader for Source {
                     error,
                 }) if CANNOT_RESUME.contains(&code) => {
                     return Err(halt(&format!(
-                        "the change stream cannot go on from its position ({error})"
+                        "the change stream cannot resume from its position ({error})"
                     )));
                 }
                 Err(Failure { error, .. })
                     if error.is_retriable() && task.failures < MONGODB_RECONNECTS_MAX =>
                 {
-                    tracing::info!(target: "klamm_connectors::mongodb::source", "connecting to MongoDB again: {error}");
+                    tracing::info!(target: "klamm_connectors::mongodb::source", "reconnecting to MongoDB: {error}");
                     task.failures += 1;
                     tokio::time::sleep(RECONNECT_PAUSE * task.failures).await;
                 }
@@ -282,7 +282,7 @@ impl Source {
 
     fn output(&self, (database, collection): (&str, &str)) -> Output<'_> {
         let obstacle = match self.form {
-            Form::Vendor(_) => Some("the keys of this class do not name documents"),
+            Form::Vendor(_) => Some("the keys of this class do not identify documents"),
             _ => (!self.sends_tombstones).then_some(NO_TOMBSTONES),
         };
         Output {

@@ -117,5 +117,5 @@ impl Position {
 }
 
 pub(super) fn malformed() -> Error {
-    halt("the stored offset is not one of mongodb-source")
+    halt("the stored offset was not written by mongodb-source")
 }

@@ -259,7 +259,7 @@ impl Task<'_> {
         if op == "u" && after.is_none() && self.source.has_post_images {
             return Err(Error::halt(format!(
                 "an update of {} has no post-image, since changeStreamPreAndPostImages was off or the image has expired; \
-                 set capture.mode.full.update.type=lookup to go on",
+                 set capture.mode.full.update.type=lookup to continue",
                 name()
             ))
             .into());
@@ -318,7 +318,7 @@ impl Task<'_> {
         };
         if self.source.halts_on_drop {
             return Err(halt(&format!(
-                "{problem}. To go on regardless, set collection.drop.behavior=warn"
+                "{problem}. To continue anyway, set collection.drop.behavior=warn"
             ))
             .into());
         }

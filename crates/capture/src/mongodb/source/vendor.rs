@@ -59,20 +59,16 @@ impl Reader for VendorSource {
                 "",
                 "The collection to watch; all if empty.",
             ))
-            .define(text(
-                "topic.prefix",
-                "",
-                "The first part of the topics' names.",
-            ))
-            .define(text("topic.suffix", "", "Their last part."))
-            .define(text("topic.separator", ".", "Stands between the parts."))
-            .define(choice(FORMATTER, FORMATTERS).doc("The form of the JSON."))
+            .define(text("topic.prefix", "", "The prefix of topic names."))
+            .define(text("topic.suffix", "", "The suffix of topic names."))
+            .define(text("topic.separator", ".", "Separates the parts."))
+            .define(choice(FORMATTER, FORMATTERS).doc("The JSON output format."))
             .define(
                 choice(
                     FULL_DOCUMENT,
                     &["", "default", "updateLookup", "whenAvailable", "required"],
                 )
-                .doc("The whole document that an update has."),
+                .doc("Which full document an update event includes."),
             )
             .define(
                 choice(PRE_IMAGE, &["", "default", "off", "whenAvailable"])
@@ -83,7 +79,11 @@ impl Reader for VendorSource {
                 "false",
                 "A record has only the document.",
             ))
-            .define(flag(TOMBSTONES, "false", "A delete is a tombstone then."))
+            .define(flag(
+                TOMBSTONES,
+                "false",
+                "In that mode, a delete becomes a tombstone.",
+            ))
             .define(flag(
                 DOCUMENT_KEYS,
                 "true",

@@ -417,7 +417,7 @@ impl Stream<'_> {
                 self.chunks.retry_at = None;
             }
             Err(error) if error.is_data() => {
-                let message = format!("the snapshot of {name} is given up: {error}");
+                let message = format!("the snapshot of {name} is abandoned: {error}");
                 // A warning is needed only if neither a gap nor the state of a copy's table shows the reason.
                 if is_wanted {
                     warnings.clear(&subject);

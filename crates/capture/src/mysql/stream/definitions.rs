@@ -70,7 +70,7 @@ impl Stream<'_> {
             is_mariadb && !self.catalog.tables.contains_key(name) && map.is_like_a_sequence();
         let proven = self.prove(name).await;
         if proven.is_err() && DENIED.contains(&self.database.connection.error_code) {
-            let reason = "the user lacks the right SELECT on the whole table";
+            let reason = "the user lacks the SELECT privilege on the whole table";
             // This halts the task, unless the settings say to stop only the table.
             self.capture.common.refuse(&dotted(name), reason)?;
             // The snapshot could not see the table either. It is added, since a request for a new
@@ -359,8 +359,9 @@ impl Stream<'_> {
         };
         Error::halt(format!(
             "the columns that {} had at {} cannot be proven: the binlog does not name them, and the table was changed or \
-             dropped since. `{set} binlog_row_metadata = FULL;` keeps that from happening again. To go on, name the table \
-             in table.exclude.list until the stream has passed its change; taking it out of the list then reads it again",
+             dropped since. `{set} binlog_row_metadata = FULL;` keeps that from happening again. To continue, add \
+             the table to table.exclude.list until the stream has passed its change; taking it out of the list then \
+             reads it again",
             dotted(name),
             self.log.place
         ))

@@ -211,7 +211,7 @@ impl<'c> Stream<'c> {
                 }
                 timeout(SILENCE_MAX, self.log.next())
                     .await
-                    .context("the database has fallen silent")?
+                    .context("the database has stopped responding")?
             };
 
             if event.as_ref().is_err_and(identity::is_about_anonymous) {
@@ -220,7 +220,7 @@ impl<'c> Stream<'c> {
             }
             let event = event.context("the binlog cannot be read")?;
             match self
-                .on_event(event.ok_or_else(|| Error::new("the database has ended the binlog"))?)
+                .on_event(event.ok_or_else(|| Error::new("the database closed the binlog stream"))?)
                 .await
             {
                 // No restart follows, so the changes before the fault are delivered now. An open transaction of which

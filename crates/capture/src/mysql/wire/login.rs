@@ -93,7 +93,7 @@ impl Server {
             )
             .define(store(
                 "truststore",
-                "The authorities to trust, as JKS, PKCS#12 or PEM.",
+                "Trusted CA certificates, as JKS, PKCS#12 or PEM.",
             ))
             .define(password("truststore"))
             .define(store("keystore", "The client's key and certificate."))
@@ -353,7 +353,7 @@ impl rsa::rand_core::TryRng for SystemRandom {
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> std::io::Result<()> {
         let filled = ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), bytes);
-        filled.map_err(|_| std::io::Error::other("the system gives no random numbers"))
+        filled.map_err(|_| std::io::Error::other("the system's random number generator failed"))
     }
 }
 

@@ -40,7 +40,7 @@ impl Rows {
             .command(EXECUTE, &[&rows.statement[..], &[0, 1, 0, 0, 0]].concat())
             .await?;
         if Cursor(&connection.packet().await?).packed()? == 0 {
-            return Err(Error::new(format!("the statement {query} is no query")));
+            return Err(Error::new(format!("the statement {query} is not a query")));
         }
         while let Some(column) = connection.item().await? {
             rows.describe(Cursor(&column))?;

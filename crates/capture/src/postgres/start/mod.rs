@@ -207,7 +207,7 @@ async fn decide(
     let resume = resume.unwrap_or_default();
     if stored.is_none() && resume.debezium_lsn.is_some_and(|lsn| slot_lsn > lsn) {
         let message = "the slot is ahead of Debezium's offset; that is harmless if the captured tables were quiet, and \
-                       means missing changes if the slot was made again";
+                       means missing changes if the slot was recreated";
         capture.warnings.set("slot", message);
     }
 
@@ -269,7 +269,7 @@ fn check_leftovers(
             identity::invalid_slot(&capture.slot)
         ))),
         Some(_) if publication.id.is_none() => Err(Error::new(format!(
-            "the replication slot {} exists and the publication {} does not, though it must be the older; check \
+            "the replication slot {} exists and the publication {} does not, though it must be created first; check \
              slot.name and publication.name, or drop the slot",
             capture.slot, capture.publication
         ))),
@@ -368,7 +368,7 @@ async fn begin(
     if capture.slot_fails_over && !fails_over {
         capture.warnings.set(
             "failover",
-            "slot.failover needs PostgreSQL 17, so the slot will not survive a fail-over",
+            "slot.failover needs PostgreSQL 17, so the slot will not survive a failover",
         );
     }
     if fails_over && slot.as_ref().is_some_and(|slot| !slot.fails_over) {

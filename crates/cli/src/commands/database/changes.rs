@@ -146,7 +146,8 @@ impl Changes {
             let prefix = format!("{}.", Role::Source.connector(&self.name));
             if let Some(topic) = worker::topics(admin, &prefix).await?.first() {
                 obstacles.push(format!(
-                    "the topic {topic} exists already; choose another name, or delete the topics that begin with {prefix}"
+                    "the topic {topic} already exists; choose another name, or delete the topics that begin \
+                     with {prefix}"
                 ));
             }
         }
@@ -208,7 +209,7 @@ pub(super) fn password(place: &Password, folder: &Path) -> Result<String, String
         Password::Variable(name) => {
             std::env::var(name).map_err(|_| format!("the variable {name} is not set"))
         }
-        _ => Err("this place of a password is not supported".to_owned()),
+        _ => Err("this password source is not supported".to_owned()),
     }
 }
 

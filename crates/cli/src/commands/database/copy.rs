@@ -25,7 +25,7 @@ Examples:
   klamm database copy shop --from postgresql://ann@db/shop --to iceberg:https://lake.example.com \\
     --set iceberg.iceberg.catalog.warehouse=main";
 
-/// Check a database, and start a copy that follows its rows and its migrations
+/// Check a database, and start a copy that replicates its rows and schema changes
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CreateCopy {
@@ -44,7 +44,7 @@ pub(crate) struct CreateCopy {
     #[arg(long, value_name = "FILE")]
     from_password_file: Option<String>,
 
-    /// A variable of the environment with the source's password
+    /// An environment variable with the source's password
     #[arg(long, value_name = "NAME", conflicts_with = "from_password_file")]
     from_password_variable: Option<String>,
 
@@ -52,7 +52,7 @@ pub(crate) struct CreateCopy {
     #[arg(long, value_name = "FILE")]
     to_password_file: Option<String>,
 
-    /// A variable of the environment with the password of the SQL target
+    /// An environment variable with the password of the SQL target
     #[arg(long, value_name = "NAME", conflicts_with = "to_password_file")]
     to_password_variable: Option<String>,
 
@@ -60,7 +60,7 @@ pub(crate) struct CreateCopy {
     #[arg(long, value_name = "LIST")]
     tables: Option<String>,
 
-    /// All but these tables
+    /// Tables to exclude
     #[arg(long, value_name = "LIST", conflicts_with = "tables")]
     exclude_tables: Option<String>,
 
@@ -68,11 +68,11 @@ pub(crate) struct CreateCopy {
     #[arg(long, value_name = "LIST")]
     exclude_columns: Option<String>,
 
-    /// The rows that later snapshots may read from the source in an hour [default: 36000000]
+    /// Maximum rows per hour that later snapshots read from the source [default: 36000000]
     #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(i64).range(1..))]
     budget: Option<i64>,
 
-    /// A connector's setting, after source., sql. or iceberg.; may be repeated
+    /// A connector setting, prefixed with source., sql. or iceberg.; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 
@@ -104,7 +104,7 @@ impl CreateCopy {
         let working_folder = Path::new("");
         let changes = Changes::plan(name, &self.definition(), existing, working_folder).await?;
         if changes.is_empty() {
-            return output.line(format!("copy {name} exists already, with these options"));
+            return output.line(format!("copy {name} already exists with these options"));
         }
         // Adding connectors needs no `--replace`, so an interrupted command can be repeated as it was.
         if !changes.only_creates() && !self.replace {

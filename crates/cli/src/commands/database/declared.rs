@@ -40,7 +40,7 @@ pub(crate) async fn export_copies(
             let reason = if urls.any(|url| url == HIDDEN) {
                 "its URLs are hidden without ALTER_CONFIGS on its connectors by name or prefix"
             } else {
-                "its connectors were changed by hand"
+                "its connectors were changed manually"
             };
             others
                 .unread

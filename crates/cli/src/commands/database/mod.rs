@@ -28,7 +28,7 @@ Examples:
 pub(crate) enum DatabaseCommand {
     Copy(Box<copy::CreateCopy>),
     Status(status::ShowStatus),
-    /// Stop reading and writing for now; the source keeps its log meanwhile
+    /// Pause reading and writing; the source retains its log in the meantime
     #[command(after_help = "Examples:\n  klamm database pause shop")]
     Pause(Named),
     /// Continue after a pause or a failure

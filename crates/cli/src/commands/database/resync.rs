@@ -39,7 +39,7 @@ pub(crate) struct Resync {
     #[arg(long)]
     rebuild: bool,
 
-    /// Give up the position in the source's log, and read everything from the source as it is now
+    /// Discard the position in the source's log, and read everything from the source as it is now
     #[arg(long, conflicts_with_all = ["tables", "rebuild"])]
     restart: bool,
 

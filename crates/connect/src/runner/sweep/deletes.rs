@@ -121,7 +121,7 @@ pub(super) async fn write(
     if has_transactions {
         producer
             .begin_transaction()
-            .context("the transaction cannot begin")?;
+            .context("cannot begin a transaction")?;
     }
 
     let mut deliveries = Vec::with_capacity(2 * batch.len());

@@ -121,7 +121,7 @@ impl Sweeper {
                 topic_id,
                 ends,
             })
-            .context("it is no JSON")
+            .context("it is not valid JSON")
         };
 
         let warn =
@@ -361,8 +361,8 @@ impl Sweeper {
         let mut problems = Vec::new();
         if *spared > 0 {
             problems.push(format!(
-                "{spared} of the keys in {topic} were left alone, since they have other fields than today's keys, \
-                 differ from one only in case, or belong to no event of this table"
+                "{spared} of the keys in {topic} were not deleted, since they have different fields than the \
+                 current key, differ from one only in case, or belong to no event of this table"
             ));
         }
         if *vanished > 0 {

@@ -126,7 +126,7 @@ impl Bulk {
                 let is_server = serde_json::from_slice::<Json>(&answer?)
                     .is_ok_and(|root| root["version"].is_object());
                 Ok(Vec::from_iter((!is_server).then(|| {
-                    Problem::error("connection.url is no OpenSearch or Elasticsearch")
+                    Problem::error("connection.url is not an OpenSearch or Elasticsearch server")
                 })))
             }
         }
@@ -213,10 +213,10 @@ impl Bulk {
             )
             .await?;
         let response: Response =
-            serde_json::from_slice(&answer?).context("connection.url gave no bulk response")?;
+            serde_json::from_slice(&answer?).context("connection.url returned no bulk response")?;
         if response.items.len() != actions.len() {
             return Err(Error::new(
-                "connection.url did not answer for each document",
+                "connection.url did not return a result for each document",
             ));
         }
 
@@ -256,7 +256,7 @@ impl Bulk {
             )
             .await?;
         let Response { docs } =
-            serde_json::from_slice(&answer?).context("connection.url gave no documents")?;
+            serde_json::from_slice(&answer?).context("connection.url returned no documents")?;
 
         // A missing index is no failure: its documents count as not found.
         match docs
@@ -269,7 +269,7 @@ impl Bulk {
                 error["reason"]
             ))),
             None if docs.len() != questions.len() => Err(Error::new(
-                "connection.url did not answer for each document",
+                "connection.url did not return a result for each document",
             )),
             None => Ok(docs),
         }

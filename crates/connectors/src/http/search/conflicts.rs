@@ -128,13 +128,14 @@ impl Conflicts {
         conflict: &Conflict,
     ) -> Result<(), Error> {
         let message = format!(
-            "{}, which is no offset of a later record for it. Either the topic was made again, or the key is in several \
+            "{}, which is not the offset of a later record for it. Either the topic was recreated, or the key is in \
+             several \
              partitions or topics. Write to a new index, or use write.method=upsert or opensearch-sink, and reset the offsets",
             conflict.describe(place)
         );
         if self.halts {
             return Err(Error::halt(format!(
-                "{message}; {SETTING}=warn goes on without such records"
+                "{message}; {SETTING}=warn skips such records"
             )));
         }
         context

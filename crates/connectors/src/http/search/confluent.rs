@@ -79,12 +79,18 @@ impl Writer for ElasticsearchSink {
             .define(
                 Setting::string("connection.ca.file")
                     .optional()
-                    .doc("PEM file of further authorities to trust."),
+                    .doc("PEM file of additional trusted CA certificates."),
             )
             .define(switch("key.ignore", "Ids are topic+partition+offset."))
-            .define(list("topic.key.ignore", "The same for these topics."))
+            .define(list(
+                "topic.key.ignore",
+                "The same, but only for these topics.",
+            ))
             .define(switch("schema.ignore", "Leaves mappings to the server."))
-            .define(list("topic.schema.ignore", "The same for these topics."))
+            .define(list(
+                "topic.schema.ignore",
+                "The same, but only for these topics.",
+            ))
             .define(choice(
                 "write.method",
                 &["insert", "upsert"],
@@ -93,16 +99,16 @@ impl Writer for ElasticsearchSink {
             .define(choice(
                 "behavior.on.null.values",
                 &["fail", "ignore", "delete"],
-                "The effect of a tombstone.",
+                "How to handle tombstones.",
             ))
             .define(choice(
                 "behavior.on.malformed.documents",
                 &["fail", "warn", "ignore"],
-                "The effect of a document that the index refuses.",
+                "How to handle documents that the index rejects.",
             ))
             .define(switch(
                 "drop.invalid.message",
-                "Skips records that make no document.",
+                "Skips records that cannot be converted to a document.",
             ))
             .define(
                 Setting::string("external.version.header")
@@ -112,7 +118,7 @@ impl Writer for ElasticsearchSink {
             .define(choice(
                 conflicts::SETTING,
                 &["halt", "warn"],
-                "The effect of a new record whose offset is below its document's version.",
+                "How to handle a new record whose offset is below its document's version.",
             ))
             .define(choice(
                 "external.resource.usage",
@@ -125,19 +131,19 @@ impl Writer for ElasticsearchSink {
             ))
             .define(list(
                 EXCEPTIONS,
-                "Such pairs for only some of the topics, as older releases had them.",
+                "TOPIC:INDEX pairs for only some topics, as in older releases.",
             ))
             .define(
                 Setting::int("batch.size")
                     .default("2000")
                     .at_least(1)
-                    .doc("Most records in one write."),
+                    .doc("Maximum number of records per write."),
             )
             .define(
                 Setting::long("retry.backoff.ms")
                     .default("100")
                     .at_least(0)
-                    .doc("First pause; each further one is twice as long."),
+                    .doc("Initial retry backoff; it doubles with each retry."),
             )
     }
 
@@ -254,7 +260,7 @@ impl ElasticsearchSink {
             (true, Tombstones::Delete) if !record.key.value.is_null() => Operation::Delete,
             (true, _) => return Ok(None),
             (false, _) if row.fields().is_none() => {
-                return Err(Error::data("its value is no struct or map"));
+                return Err(Error::data("its value is not a struct or map"));
             }
             // The document lacks the fields that a change event marks as unchanged, and `kept` names them. A merge
             // keeps their stored values by itself.
@@ -316,7 +322,7 @@ impl ElasticsearchSink {
         let version = header.and_then(|header| json::to_unquoted(&header.value.value).parse().ok());
         version
             .filter(|version| *version >= 0)
-            .ok_or_else(|| Error::data(format!("its header {name} holds no version")))
+            .ok_or_else(|| Error::data(format!("its header {name} does not contain a version")))
     }
 }
 
@@ -326,7 +332,10 @@ fn id(key: &Value) -> Result<String, Error> {
         .map(str::to_owned)
         .or_else(|| Some(key.as_i64()?.to_string()));
     text.filter(|text| !text.is_empty()).ok_or_else(|| {
-        Error::data("its key is the document's id, and so has to be a text or an integer; use the transform ExtractField or key.ignore=true")
+        Error::data(
+            "its key is the document's id, so it must be a string or an integer; use the transform \
+            ExtractField or key.ignore=true",
+        )
     })
 }
 
@@ -336,7 +345,7 @@ fn indexes(config: &Config) -> Result<Option<HashMap<String, String>>, Error> {
     let is_used = chosen(config, "external.resource.usage")? != "disabled";
     if indexes.is_empty() == is_used {
         return Err(Error::config(format!(
-            "{PAIRS} and external.resource.usage work only together"
+            "{PAIRS} and external.resource.usage must be set together"
         )));
     }
     Ok(is_used.then_some(indexes))

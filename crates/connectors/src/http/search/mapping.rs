@@ -63,7 +63,7 @@ impl Mappings {
             Err(error) if error.is_retriable() => return Err(error),
             Err(error) => warnings.set(
                 &format!("mapping {index}"),
-                &format!("the server guesses the types in {index}: {error}"),
+                &format!("the server infers the types in {index}: {error}"),
             ),
             Ok(()) => {}
         }
@@ -88,7 +88,7 @@ impl Mappings {
         }
 
         let indexes: Map<String, Json> =
-            serde_json::from_slice(&answer?).context("connection.url gave no mapping")?;
+            serde_json::from_slice(&answer?).context("connection.url returned no mapping")?;
         // The name may be an alias of several indexes, which are left alone.
         let [only] = Vec::from_iter(indexes.values())[..] else {
             return Ok(());

@@ -36,7 +36,7 @@ impl Writer for SearchSink {
                 Setting::string("index")
                     .default("${topic}")
                     .non_empty()
-                    .doc("Name of the index; it is put in lower case."),
+                    .doc("Name of the index; it is converted to lower case."),
             )
             .define(
                 Setting::boolean("key.ignore")
@@ -115,7 +115,7 @@ impl SearchSink {
             (Change::Delete, Some(key)) => (key, Operation::Delete, None),
             (Change::Delete, None) => {
                 let message =
-                    "tombstones and deletes are skipped, because no key names their documents";
+                    "tombstones and deletes are skipped, because no key identifies their documents";
                 self.bulk.context.warnings().set("deletes", message);
                 return Ok(None);
             }

@@ -62,7 +62,7 @@ impl SinkConnector for CopySink {
             .at_least(1);
         Database::config()
             .and(Destination::config())
-            .define(timeout.doc("Time for one write."))
+            .define(timeout.doc("Timeout for one write."))
     }
 
     async fn start(config: Config, _: SinkConnectorContext) -> Result<Self, Error> {
@@ -113,7 +113,7 @@ async fn lack_of_rights(database: &mut Database) -> Result<Option<Problem>, Erro
         // MySQL does not list the rights that a user has through a role, so this is only a warning.
         let (name, host) = user.rsplit_once('@').unwrap_or((&user, "%"));
         Problem::warning(format!(
-            "the user may lack the right to create tables in {place}"
+            "the user may lack permission to create tables in {place}"
         ))
         .remedy(format!(
             "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP ON {place}.* TO {}@{};",
@@ -174,7 +174,7 @@ impl SinkTask for CopyTask {
         for partition in partitions {
             if partition.partition > 0 {
                 return Err(Error::halt(format!(
-                    "{} has several partitions, so its rows and its migrations have no order; delete the copy, and \
+                    "{} has several partitions, so its rows and schema changes are not ordered; delete the copy, and \
                      create it again",
                     partition.topic
                 )));

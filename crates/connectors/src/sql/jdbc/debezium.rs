@@ -108,11 +108,11 @@ impl Original for Debezium {
             .define(
                 Setting::string("use.time.zone")
                     .default("UTC")
-                    .doc("The zone of timestamps that have none."),
+                    .doc("The time zone for timestamps without one."),
             )
             .define(flag(
                 "rounding.enabled",
-                "Lets columns round numbers and cut times.",
+                "Allows columns to round numbers and truncate times.",
             ))
             .formerly(FORMAT, "table.name.format")
             .formerly("use.time.zone", "database.time_zone")

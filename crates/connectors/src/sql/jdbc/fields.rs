@@ -100,7 +100,7 @@ impl Typing {
             .define(choice(
                 "numeric.mapping",
                 numerics,
-                "Makes integers or doubles of PostgreSQL's numeric.",
+                "Maps PostgreSQL's numeric type to integers or doubles.",
             ))
             .define(
                 Setting::boolean("numeric.precision.mapping")
@@ -110,7 +110,7 @@ impl Typing {
             .define(choice(
                 "timestamp.granularity",
                 STAMPS,
-                "The form of timestamps; connect_logical ends at milliseconds.",
+                "How timestamps are represented; connect_logical has millisecond precision.",
             ))
     }
 
@@ -386,7 +386,8 @@ impl Fields {
     fn millis(&self, name: &str, us: i64) -> i64 {
         if us % 1000 != 0 {
             let message = format!(
-                "the column {name} loses its microseconds, since Connect's times end at milliseconds; for a timestamp, set timestamp.granularity"
+                "the column {name} loses its microseconds, since Connect's time types have millisecond precision; \
+                 for a timestamp, set timestamp.granularity"
             );
             self.warnings.set(name, &message);
         }

@@ -30,7 +30,7 @@ fn config() -> ConfigDef {
         .define(
             Setting::string("db.timezone")
                 .default("UTC")
-                .doc("The zone of timestamps that have none."),
+                .doc("The time zone for timestamps without one."),
         )
         .define(choice(
             "quote.sql.identifiers",

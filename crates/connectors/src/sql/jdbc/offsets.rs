@@ -35,7 +35,7 @@ pub(super) fn stored(position: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
         let id = json::to_unquoted(id).parse::<i64>();
         offset.insert(
             INCREMENTING,
-            id.map_err(|_| Error::data("the incrementing column holds no integer of 64 bits"))?,
+            id.map_err(|_| Error::data("the incrementing column does not hold a 64-bit integer"))?,
         );
     }
 
@@ -45,7 +45,7 @@ pub(super) fn stored(position: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
             Some(_) => None,
             None => Kind::Timestamp.micros(time).and_then(|us| zone.instant(us)),
         };
-        let us = us.ok_or_else(|| Error::data("the timestamp column holds no time"))?;
+        let us = us.ok_or_else(|| Error::data("the timestamp column does not hold a timestamp"))?;
         offset.insert(TIMESTAMP, us.div_euclid(1000));
         offset.insert(NANOS, us.rem_euclid(1_000_000) * 1000);
         if dialect == Dialect::Sqlite && time.as_str().is_some() {

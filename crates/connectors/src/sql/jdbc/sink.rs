@@ -35,7 +35,7 @@ impl Original for Confluent {
                 Setting::int("batch.size")
                     .default("3000")
                     .at_least(1)
-                    .doc("Most records in one write."),
+                    .doc("Maximum number of records per write."),
             )
             .define(
                 Setting::int("max.retries")
@@ -47,7 +47,7 @@ impl Original for Confluent {
                 Setting::long("retry.backoff.ms")
                     .default("3000")
                     .at_least(0)
-                    .doc("First pause; each further one is twice as long."),
+                    .doc("Initial retry backoff; it doubles with each retry."),
             )
     }
 

@@ -199,7 +199,8 @@ impl JdbcSource {
                 "query.suffix can only be a LIMIT, unless mode=bulk"
             }
             _ if self.initial_ms.is_some() && self.pager.database.dialect == Dialect::Sqlite => {
-                "timestamp.initial is not supported with SQLite, whose times have no one form; put the condition into query"
+                "timestamp.initial is not supported with SQLite, which has no standard time format; put the \
+                 condition into query"
             }
             _ => return None,
         })

@@ -198,7 +198,7 @@ fn drain<R>(
     runtime.block_on(async {
         while timeout(READ_TIMEOUT, read_part())
             .await
-            .context("the database did not answer")??
+            .context("the database did not respond")??
         {}
         Ok(())
     })
@@ -243,6 +243,6 @@ fn setting<'s>(settings: &'s Settings, name: &str) -> Option<&'s str> {
 
 fn port(settings: &Settings, default: u16) -> Result<u16, Error> {
     setting(settings, "database.port").map_or(Ok(default), |text| {
-        text.parse().context("database.port is no port")
+        text.parse().context("database.port is not a valid port")
     })
 }

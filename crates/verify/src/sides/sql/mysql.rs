@@ -52,7 +52,7 @@ pub(in crate::sides) fn of_sink(
 
 fn parse(url: &str) -> Result<MySqlConnectOptions, Error> {
     url.parse()
-        .map_err(|_| Error::config("the URL is not one of MySQL"))
+        .map_err(|_| Error::config("the URL is not a MySQL URL"))
 }
 
 fn source_options(settings: &Settings) -> Result<MySqlConnectOptions, Error> {

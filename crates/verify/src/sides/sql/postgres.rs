@@ -18,7 +18,7 @@ const SESSION: &str =
     "SET default_transaction_read_only = on; SET DateStyle = ISO; SET IntervalStyle = iso_8601;
     SET TimeZone = UTC; SET bytea_output = hex; SET extra_float_digits = 3; SET row_security = off;
     SET statement_timeout = 0";
-const INVALID_URL: &str = "the URL is not one of PostgreSQL";
+const INVALID_URL: &str = "the URL is not a PostgreSQL URL";
 
 struct Postgres {
     options: PgConnectOptions,

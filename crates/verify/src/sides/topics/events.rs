@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use crate::values::time::DAY_US;
 use crate::values::{Kind, Value, number};
 
-const NO_EVENT: &str = "it is no change event in JSON with a schema";
+const NO_EVENT: &str = "it is not a change event in JSON with a schema";
 /// Debezium's numbers for infinite timestamps lie beyond these, in microseconds and in milliseconds alike.
 const INFINITE_TIME: i128 = 9_223_372_036_000_000_000;
 

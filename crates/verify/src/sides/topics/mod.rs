@@ -36,7 +36,9 @@ pub(super) fn open(config: ConsumerConfig) -> Result<Box<dyn Tables>, Error> {
 
 impl Tables for Topics {
     fn describe(&mut self, _: &TableName) -> Result<Option<Layout>, Error> {
-        Err(Error::new("a topic has columns only as a copy"))
+        Err(Error::new(
+            "a topic can only be compared as the target of a copy",
+        ))
     }
 
     /// Each record names its own fields. So a topic has the columns of its source, and a record lacks some at most.

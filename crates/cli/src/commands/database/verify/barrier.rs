@@ -249,8 +249,9 @@ fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Op
     mark.first_read_until_ms = mark.first_read_until_ms.or(read_until_ms);
     let has_passed = read_until_ms >= Some(mark.at_ms) && read_until_ms > mark.first_read_until_ms;
     // The end is noted only after the source has passed the mark, so a known end needs no second proof.
-    (!has_passed && mark.end.is_none())
-        .then(|| Progress::Behind("the source has not read its log so far yet".to_owned()))
+    (!has_passed && mark.end.is_none()).then(|| {
+        Progress::Behind("the source connector has not reached that log position yet".to_owned())
+    })
 }
 
 /// A sink that has committed nothing stands at the start.

@@ -118,7 +118,7 @@ impl Verify {
 
         running
             .await
-            .context("the comparison has ended without a result")??;
+            .context("the comparison ended without a result")??;
         Ok(findings)
     }
 
@@ -130,7 +130,7 @@ impl Verify {
         pass: Pass,
     ) -> Result<Job, Failure> {
         let writer = copy.connectors().find(|(own, _)| *own == role);
-        let lost = || Failure::new(format!("the copy has lost its {} target", role.word()));
+        let lost = || Failure::new(format!("the copy no longer has its {} target", role.word()));
         let (_, connector) = writer.ok_or_else(lost)?;
         let settings = connector.settings.clone();
         let target = match role {
@@ -176,10 +176,10 @@ impl Verify {
 impl Job {
     fn run(self, sender: mpsc::UnboundedSender<Message>) -> Result<(), Error> {
         let source = Side::source(&self.source, &self.source_login);
-        let mut source = source.context("the source, which --from can name otherwise")?;
+        let mut source = source.context("the source (use --from to specify another URL)")?;
         let mut copy = match self.target {
             Target::Sql(settings, login) => Side::sql(&settings, &login)
-                .context("the SQL target, which --to can name otherwise")?,
+                .context("the SQL target (use --to to specify another URL)")?,
             Target::Iceberg(settings) => Side::iceberg(&settings).context("the Iceberg target")?,
             Target::Topics(config) => Side::topics(*config)?,
         };
@@ -209,7 +209,7 @@ impl Pipeline for Asker {
     fn progress(&mut self, table: usize) -> Result<Progress, Error> {
         let (answer, answered) = blocking::channel();
         let _ = self.0.send(Message::Progress(table, answer));
-        answered.recv().context("the command has ended")
+        answered.recv().context("the command has exited")
     }
 
     fn pause(&mut self) {
@@ -273,13 +273,12 @@ fn check_known(
     };
 
     let advice = match side {
-        "" => {
-            "compare with --target sql, or log in with the right to edit the connector".to_owned()
-        }
+        "" => "compare with --target sql, or authenticate with permission to edit the connector"
+            .to_owned(),
         _ if name.ends_with(".password") => {
-            format!("give --{side}-password-file or --{side}-password-variable")
+            format!("specify --{side}-password-file or --{side}-password-variable")
         }
-        _ => format!("give --{side} URL"),
+        _ => format!("specify --{side} URL"),
     };
     Err(Failure::new(format!(
         "the worker does not show the value of {name}; {advice}"

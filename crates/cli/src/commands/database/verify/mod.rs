@@ -37,7 +37,7 @@ Examples:
 
 The exit code is 1 if a table differs, is behind, or could not be compared.";
 
-/// Compare a copy with its source value by value, and name the rows that differ
+/// Compare a copy with its source value by value, and list the rows that differ
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Verify {
@@ -75,7 +75,7 @@ pub(crate) struct Verify {
     #[arg(long, value_name = "FILE")]
     from_password_file: Option<String>,
 
-    /// A variable of the environment with the source's password
+    /// An environment variable with the source's password
     #[arg(long, value_name = "NAME", conflicts_with = "from_password_file")]
     from_password_variable: Option<String>,
 
@@ -83,7 +83,7 @@ pub(crate) struct Verify {
     #[arg(long, value_name = "FILE")]
     to_password_file: Option<String>,
 
-    /// A variable of the environment with the password of the SQL target
+    /// An environment variable with the password of the SQL target
     #[arg(long, value_name = "NAME", conflicts_with = "to_password_file")]
     to_password_variable: Option<String>,
 
