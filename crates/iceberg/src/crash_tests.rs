@@ -11,7 +11,7 @@ use std::time::Duration;
 use klamm_connect_api::Error;
 use klamm_random::Random;
 
-use crate::catalog::{Catalog, Dropped, Loaded, TableName};
+use crate::catalog::{Catalog, DropOutcome, LoadedTable, TableName};
 use crate::format::metadata::{Metadata, NewTable, Requirement, Update};
 use crate::format::row::Cell;
 use crate::table::Target;
@@ -53,7 +53,7 @@ impl Fuse {
 }
 
 impl Catalog for FusedCatalog {
-    fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error> {
+    fn load(&self, name: &TableName) -> Result<Option<LoadedTable>, Error> {
         self.fuse.step()?;
         self.inner.load(name)
     }
@@ -73,7 +73,7 @@ impl Catalog for FusedCatalog {
         self.inner.create(name, table)
     }
 
-    fn remove(&self, name: &TableName, purges: bool) -> Result<Dropped, Error> {
+    fn remove(&self, name: &TableName, purges: bool) -> Result<DropOutcome, Error> {
         self.inner.remove(name, purges)
     }
 

@@ -5,8 +5,8 @@ use std::hint::black_box;
 use crate::format::metadata::Metadata;
 use crate::format::{manifest, manifest_list};
 pub use crate::procedures::{
-    Answer, ConnectApi, DEFAULT_TABLE, Error, Progress, Rebuild, RebuildOptions, Removal, Removed,
-    Sink, Sinks, cleanup_policy, create_connector, delete_connector, has_lost_start,
+    Answer, ConnectApi, DEFAULT_TABLE, Error, Progress, Rebuild, RebuildOptions, Removal,
+    RemovedTable, Sink, Sinks, cleanup_policy, create_connector, delete_connector, has_lost_start,
     partition_count,
 };
 pub use crate::reading::{Reader, Stored};

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use klamm_connect_api::{Context, Error};
 use serde_json::{Value, json};
 
-use super::{Catalog, Dropped, Loaded, TableName};
+use super::{Catalog, DropOutcome, LoadedTable, TableName};
 use crate::files::Access;
 use crate::format::metadata::{MAIN, Metadata, NewTable, Requirement, Update};
 use crate::limits::OLD_VERSIONS;
@@ -201,12 +201,12 @@ impl Folder {
 }
 
 impl Catalog for Folder {
-    fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error> {
+    fn load(&self, name: &TableName) -> Result<Option<LoadedTable>, Error> {
         self.keep_replaced(name).retriable(self.failed())?;
         let current = self.current(name).retriable(self.failed())?;
         current
             .map(|version| {
-                Ok(Loaded {
+                Ok(LoadedTable {
                     metadata: Metadata::parse(&version.json)?,
                     access: Access::default(),
                 })
@@ -246,9 +246,9 @@ impl Catalog for Folder {
             .transpose()
     }
 
-    fn remove(&self, name: &TableName, _: bool) -> Result<Dropped, Error> {
+    fn remove(&self, name: &TableName, _: bool) -> Result<DropOutcome, Error> {
         self.forget(name)
-            .map(|()| Dropped::WithoutFiles)
+            .map(|()| DropOutcome::WithoutFiles)
             .context(self.failed())
     }
 

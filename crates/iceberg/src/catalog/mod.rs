@@ -20,20 +20,20 @@ pub(crate) struct TableName {
     pub(crate) name: String,
 }
 
-pub(crate) struct Loaded {
+pub(crate) struct LoadedTable {
     pub(crate) metadata: Metadata,
     pub(crate) access: Access,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Dropped {
+pub(crate) enum DropOutcome {
     WithFiles,
     WithoutFiles,
 }
 
 pub(crate) trait Catalog: Send + Sync {
     /// `None` if there is no such table.
-    fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error>;
+    fn load(&self, name: &TableName) -> Result<Option<LoadedTable>, Error>;
 
     /// Creates the table and its namespace, unless they exist.
     fn create(&self, name: &TableName, table: &NewTable) -> Result<(), Error>;
@@ -48,7 +48,7 @@ pub(crate) trait Catalog: Send + Sync {
     ) -> Result<Option<Metadata>, Error>;
 
     /// Drops the table. `purges` asks the catalog to remove its files, which not every catalog does.
-    fn remove(&self, name: &TableName, purges: bool) -> Result<Dropped, Error>;
+    fn remove(&self, name: &TableName, purges: bool) -> Result<DropOutcome, Error>;
 
     /// Removes the empty folders at the location of a dropped table, if the catalog has any.
     fn tidy(&self, _location: &str) {}

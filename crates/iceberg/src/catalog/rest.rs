@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::login::Login;
-use super::{Catalog, Dropped, Loaded, TableName};
+use super::{Catalog, DropOutcome, LoadedTable, TableName};
 use crate::files::{Access, Credential, overlay};
 use crate::format::metadata::{Metadata, NewTable, Properties, Requirement, Update};
 use crate::limits::{METADATA_BYTES_MAX, REPORTED_ERROR_BYTES, REQUEST_TIMEOUT};
@@ -209,7 +209,7 @@ impl Rest {
 }
 
 impl Catalog for Rest {
-    fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error> {
+    fn load(&self, name: &TableName) -> Result<Option<LoadedTable>, Error> {
         let answer = self.send(Method::GET, &self.url(name, TABLE)?, None)?;
         if answer.is_missing() {
             return Ok(None);
@@ -222,7 +222,7 @@ impl Catalog for Rest {
             properties,
             credentials: table.storage_credentials.unwrap_or_default(),
         };
-        Ok(Some(Loaded {
+        Ok(Some(LoadedTable {
             metadata: Metadata::parse(table.metadata.get())?,
             access,
         }))
@@ -263,7 +263,7 @@ impl Catalog for Rest {
         Err(answer.refusal_to_create(name))
     }
 
-    fn remove(&self, name: &TableName, purges: bool) -> Result<Dropped, Error> {
+    fn remove(&self, name: &TableName, purges: bool) -> Result<DropOutcome, Error> {
         let url = self.url(name, TABLE)?;
         let request = |purges: bool| {
             self.send(
@@ -275,10 +275,10 @@ impl Catalog for Rest {
         let (answer, dropped) = match request(purges)? {
             // S3 Tables drops a table only with its files. Glue does not, and Polaris only if it is set up for that.
             answer if purges && matches!(answer.status, 400 | 403) => {
-                (request(false)?, Dropped::WithoutFiles)
+                (request(false)?, DropOutcome::WithoutFiles)
             }
-            answer if purges => (answer, Dropped::WithFiles),
-            answer => (answer, Dropped::WithoutFiles),
+            answer if purges => (answer, DropOutcome::WithFiles),
+            answer => (answer, DropOutcome::WithoutFiles),
         };
 
         if answer.is_done() {

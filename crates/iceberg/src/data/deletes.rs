@@ -7,7 +7,7 @@ use klamm_connect_api::Error;
 
 use super::metrics::Mode;
 use super::read;
-use super::write::{FileWriter, Layout, Written};
+use super::write::{FileWriter, Layout, WrittenFile};
 use crate::files::Files;
 use crate::format::manifest::{Content, DataFile};
 use crate::format::metadata::Metadata;
@@ -83,7 +83,7 @@ pub(crate) fn layout(table: &Metadata, scratch: &Path) -> Result<Layout, Error> 
 pub(crate) fn write(
     layout: &Layout,
     mut deletes: Vec<(&str, &Positions)>,
-) -> Result<Written, Error> {
+) -> Result<WrittenFile, Error> {
     deletes.sort_unstable_by_key(|(path, _)| *path);
     let mut writer = FileWriter::new(layout)?;
     for (path, positions) in deletes {

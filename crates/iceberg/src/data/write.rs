@@ -157,7 +157,7 @@ pub(crate) struct FileWriter<'l> {
 }
 
 /// A file that is not in its store yet. Its description lacks the path and the partition.
-pub(crate) struct Written {
+pub(crate) struct WrittenFile {
     pub(crate) file: DataFile,
     pub(crate) content: SpooledTempFile,
 }
@@ -252,7 +252,7 @@ impl<'l> FileWriter<'l> {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Result<Written, Error> {
+    pub(crate) fn finish(mut self) -> Result<WrittenFile, Error> {
         if self.group_rows > 0 {
             self.end_group()?;
         }
@@ -279,6 +279,6 @@ impl<'l> FileWriter<'l> {
 
         let mut content = self.file.into_inner().context(FAILED)?;
         file.bytes = std::io::Seek::stream_position(&mut content)?;
-        Ok(Written { file, content })
+        Ok(WrittenFile { file, content })
     }
 }

@@ -13,6 +13,6 @@ mod topic;
 pub use self::connectors::{Answer, ConnectApi, create_connector, delete_connector};
 pub use self::error::Error;
 pub use self::rebuild::{Progress, Rebuild, RebuildOptions};
-pub use self::removal::{Removal, Removed};
+pub use self::removal::{Removal, RemovedTable};
 pub use self::sinks::{DEFAULT_TABLE, Sink, Sinks};
 pub use self::topic::{cleanup_policy, has_lost_start, partition_count};

@@ -11,7 +11,7 @@ use klamm_connect_api::config::Settings;
 use tokio::time::{Instant, sleep};
 
 use super::connectors::{self, ConnectApi, POLL_INTERVAL, create_connector, delete_connector};
-use super::removal::Doomed;
+use super::removal::RemovalTarget;
 use super::topic::{self, Offsets};
 use super::{Error, Sink, Sinks};
 use crate::manage::Tables;
@@ -157,7 +157,7 @@ impl<'a> Rebuild<'a> {
         let connector = &self.old.status.connector;
 
         if let Some(interrupted) = self.interrupted {
-            Doomed::of(interrupted)
+            RemovalTarget::of(interrupted)
                 .remove(self.api, &self.tables)
                 .await?;
         }

@@ -12,11 +12,11 @@ pub struct Removal {
     tables: Tables,
     table: String,
     /// The last one goes first.
-    left: Vec<Doomed>,
+    left: Vec<RemovalTarget>,
 }
 
 /// A table that is gone.
-pub struct Removed {
+pub struct RemovedTable {
     /// Its name.
     pub table: String,
     /// The connector that wrote it, which is gone too.
@@ -26,7 +26,7 @@ pub struct Removed {
 }
 
 /// A table that is to go, with its connector if it has one.
-pub(super) struct Doomed {
+pub(super) struct RemovalTarget {
     table: String,
     connector: Option<String>,
 }
@@ -46,8 +46,11 @@ impl Removal {
         tables.marks(&table).await?;
 
         // The successor goes first, because it is found only by way of the table's own connector.
-        let mut left = vec![Doomed::of(sink)];
-        left.extend(all.of_connector(&sink.rebuild_connector()).map(Doomed::of));
+        let mut left = vec![RemovalTarget::of(sink)];
+        left.extend(
+            all.of_connector(&sink.rebuild_connector())
+                .map(RemovalTarget::of),
+        );
         Ok(Self {
             tables,
             table,
@@ -72,7 +75,7 @@ impl Removal {
             return Err(Error::NoTable(name.to_owned()));
         }
 
-        let left = vec![Doomed {
+        let left = vec![RemovalTarget {
             table: table.clone(),
             connector: None,
         }];
@@ -89,7 +92,10 @@ impl Removal {
     }
 
     /// Removes one table. `None` once all are gone.
-    pub async fn remove_next(&mut self, api: &dyn ConnectApi) -> Result<Option<Removed>, Error> {
+    pub async fn remove_next(
+        &mut self,
+        api: &dyn ConnectApi,
+    ) -> Result<Option<RemovedTable>, Error> {
         match self.left.pop() {
             Some(doomed) => doomed.remove(api, &self.tables).await.map(Some),
             None => Ok(None),
@@ -97,7 +103,7 @@ impl Removal {
     }
 }
 
-impl Doomed {
+impl RemovalTarget {
     pub(super) fn of(sink: &Sink) -> Self {
         Self {
             table: sink.table(),
@@ -109,7 +115,7 @@ impl Doomed {
         self,
         api: &dyn ConnectApi,
         tables: &Tables,
-    ) -> Result<Removed, Error> {
+    ) -> Result<RemovedTable, Error> {
         let Self { table, connector } = self;
         if let Some(connector) = &connector {
             connectors::stop(api, connector).await?;
@@ -121,7 +127,7 @@ impl Doomed {
         if let Some(connector) = &connector {
             delete_connector(api, connector).await?;
         }
-        Ok(Removed {
+        Ok(RemovedTable {
             table,
             connector,
             keeps_files,

@@ -21,7 +21,7 @@ use crate::limits::{FIELDS_MAX, PRECISION_MAX};
 
 /// The columns that records need.
 #[derive(Clone, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct NeededColumns {
     /// From the setting `columns`. Their types override those that were found.
     pub(crate) declared: Vec<Field>,
     pub(crate) found: Vec<Field>,
@@ -35,7 +35,7 @@ pub(crate) struct Wanted {
     pub(crate) fields: Option<Fields>,
 }
 
-impl Wanted {
+impl NeededColumns {
     /// Returns the columns of a copy's table.
     pub(crate) fn of_definition(definition: Definition<'_>) -> Result<Self, Error> {
         let columns = |schema| {

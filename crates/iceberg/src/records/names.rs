@@ -54,12 +54,12 @@ pub(crate) enum ColumnMatch {
 /// An entry of the name mapping.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Mapped {
+struct MappedField {
     field_id: Option<i32>,
     #[serde(default)]
     names: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    fields: Vec<Mapped>,
+    fields: Vec<MappedField>,
 }
 
 /// Returns the name of the records' field that a column has the values of.
@@ -241,13 +241,13 @@ impl Names {
         serde_json::json!(self.entries(ROOT, &schema.fields)).to_string()
     }
 
-    fn entries(&self, parent: i32, columns: &[Field]) -> Vec<Mapped> {
-        let entry = |column: &Field| Mapped {
+    fn entries(&self, parent: i32, columns: &[Field]) -> Vec<MappedField> {
+        let entry = |column: &Field| MappedField {
             field_id: Some(column.id),
             names: vec![column.name.clone()],
             fields: self.entries(column.id, column.of.parts()),
         };
-        let mut entries: Vec<Mapped> = columns.iter().map(entry).collect();
+        let mut entries: Vec<MappedField> = columns.iter().map(entry).collect();
 
         for (name, id) in self.others.get(&parent).into_iter().flatten() {
             if name.contains('.') || columns.iter().any(|column| column.name == *name) {
@@ -255,7 +255,7 @@ impl Names {
             }
             match entries.iter_mut().find(|entry| entry.field_id == Some(*id)) {
                 Some(entry) => entry.names.push(name.clone()),
-                None => entries.push(Mapped {
+                None => entries.push(MappedField {
                     field_id: Some(*id),
                     names: vec![name.clone()],
                     fields: Vec::new(),
@@ -278,7 +278,7 @@ impl Names {
     }
 }
 
-fn stored_mapping(metadata: &Metadata) -> Result<Vec<Mapped>, Error> {
+fn stored_mapping(metadata: &Metadata) -> Result<Vec<MappedField>, Error> {
     let Some(json) = metadata.properties.get(MAPPING) else {
         return Ok(Vec::new());
     };

@@ -14,7 +14,7 @@ use crate::format::schema::{Field, Schema};
 
 /// The columns that the connector's settings name.
 #[derive(Default, PartialEq)]
-pub(crate) struct Declared {
+pub(crate) struct DeclaredColumns {
     /// From the setting `columns`.
     pub(crate) columns: Vec<Field>,
     /// The name of the column for values that fit no other.
@@ -36,7 +36,7 @@ pub(crate) struct Shape {
     pub(crate) last_id: i32,
     /// Whether the topic has change events. `None` if the table does not say.
     pub(crate) has_events: Option<bool>,
-    pub(crate) declared: Arc<Declared>,
+    pub(crate) declared: Arc<DeclaredColumns>,
     /// The columns that have the type which `declared` gives them. Only their values are converted.
     pub(super) declared_ids: BTreeSet<i32>,
     /// `None` while the table lacks the rescue column.
@@ -45,7 +45,7 @@ pub(crate) struct Shape {
 
 impl Shape {
     /// Returns the shape of a table that does not exist yet.
-    pub(crate) fn empty(declared: &Arc<Declared>) -> Self {
+    pub(crate) fn empty(declared: &Arc<DeclaredColumns>) -> Self {
         Self {
             declared: Arc::clone(declared),
             ..Self::default()
@@ -55,7 +55,7 @@ impl Shape {
     pub(crate) fn of(
         metadata: &Metadata,
         topic: &str,
-        declared: &Arc<Declared>,
+        declared: &Arc<DeclaredColumns>,
     ) -> Result<Self, Error> {
         // Only a table that the sink has created for the topic has this property.
         let has_events: Option<bool> = metadata.property(&envelope::property(topic))?;

@@ -17,7 +17,7 @@ use super::feed::Feed;
 use super::rows::{self, Rows};
 use super::settings::Settings;
 use crate::limits::SCHEMA_ATTEMPTS;
-use crate::records::evolve::Wanted;
+use crate::records::evolve::NeededColumns;
 use crate::records::shape::Shape;
 use crate::table::Target;
 use crate::table::writer::{COPY_MARK, Columns};
@@ -93,7 +93,7 @@ impl Feed {
             return Ok(());
         };
 
-        let wanted = Wanted::of_definition(definition)?;
+        let wanted = NeededColumns::of_definition(definition)?;
         let key = signature(definition.key);
         let present = rows.columns.clone();
         // Another type of key needs a new table, and the source then sends all rows again. Otherwise the table fits
@@ -171,7 +171,7 @@ fn is_same(one: &Shape, other: &Shape) -> bool {
 fn change(
     settings: &Settings,
     target: &Target,
-    wanted: &Wanted,
+    wanted: &NeededColumns,
     mark: &str,
 ) -> Result<Arc<Columns>, Error> {
     let mut table = None;

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::expiry::Expiry;
 use super::outgrown::{self, Needs};
 use super::resume::{self, Resume};
-use super::rows::{Added, Rows};
+use super::rows::{AddOutcome, Rows};
 use super::settings::Settings;
 use super::{beginning, copying, unmet};
 use crate::limits::{
@@ -47,7 +47,7 @@ pub(super) struct Feed {
     expiry: Option<Expiry>,
     /// `None` while the job has it.
     writer: Option<Writer>,
-    job: Option<Job<(Writer, Result<Done, Error>)>>,
+    job: Option<Job<(Writer, Result<JobOutcome, Error>)>>,
     /// Whether the job began before the last rewind.
     is_job_stale: bool,
     /// The memory of the job's rows.
@@ -67,7 +67,7 @@ pub(super) struct Feed {
     error: Option<String>,
 }
 
-enum Done {
+enum JobOutcome {
     Loaded {
         /// `None` if there is no table yet.
         columns: Option<Arc<Columns>>,
@@ -258,14 +258,14 @@ impl Feed {
 
             // Only the first record is added. The later ones help to infer the types of new columns.
             match rows.add(records) {
-                Ok(Added::Row) => {}
-                Ok(Added::Rescued(reason)) => self.warn_of_rescue(&reason),
-                Ok(Added::Tombstone) => self.context.warnings().set(
+                Ok(AddOutcome::Row) => {}
+                Ok(AddOutcome::Rescued(reason)) => self.warn_of_rescue(&reason),
+                Ok(AddOutcome::Tombstone) => self.context.warnings().set(
                     "tombstones",
                     "records without a value produce no row; mode=upsert deletes by them, and \
                      kafka.columns=key keeps them",
                 ),
-                Ok(Added::Needs(wanted)) => {
+                Ok(AddOutcome::Needs(wanted)) => {
                     // The waiting rows were made for the old columns, and are read again unless they fit the new
                     // ones.
                     match rows.prepare_table(&self.target, wanted).await {
@@ -465,7 +465,7 @@ impl Feed {
             Err(error) => return self.recover(error),
             // The load after the rewind will see whatever this job has committed.
             Ok(_) if self.is_job_stale => {}
-            Ok(Done::Loaded {
+            Ok(JobOutcome::Loaded {
                 columns,
                 mark,
                 unmet,
@@ -479,7 +479,7 @@ impl Feed {
                     return self.recover(error);
                 }
             }
-            Ok(Done::Checked { has_table }) => {
+            Ok(JobOutcome::Checked { has_table }) => {
                 self.note_health();
                 // Another task has created the table that the skipped deletes wait for.
                 if has_table
@@ -492,10 +492,10 @@ impl Feed {
                 }
             }
             // The files are written, and wait for a later commit.
-            Ok(Done::Written(Progress::Staged)) => {}
+            Ok(JobOutcome::Written(Progress::Staged)) => {}
             // The table has other offsets, columns or keys than the rows were made for.
-            Ok(Done::Written(Progress::Outdated)) => self.rewind(),
-            Ok(Done::Written(Progress::Committed(offsets))) => {
+            Ok(JobOutcome::Written(Progress::Outdated)) => self.rewind(),
+            Ok(JobOutcome::Written(Progress::Committed(offsets))) => {
                 self.rejected.retain(|(partition, offset)| {
                     offsets.get(partition).is_some_and(|next| offset >= next)
                 });
@@ -628,7 +628,7 @@ impl Feed {
         self.waiting_since_ms = [None; 2];
         self.start(|writer| {
             let has_table = writer.load()?.is_some();
-            Ok(Done::Checked { has_table })
+            Ok(JobOutcome::Checked { has_table })
         });
         Ok(())
     }
@@ -674,7 +674,7 @@ impl Feed {
                     "the table {} has the records of {other}; give {} another one with the setting table",
                     target.name, target.topic
                 ))),
-                None => Ok(Done::Loaded {
+                None => Ok(JobOutcome::Loaded {
                     columns: table.map(|table| Columns::of(table, &settings.declared)).transpose()?,
                     unmet: table.map(|table| unmet::settings(&settings, table)).transpose()?.flatten(),
                     mark,
@@ -722,11 +722,14 @@ impl Feed {
         self.start(move |writer| {
             writer
                 .write(batch, &columns, span, is_due || must_commit, &reject)
-                .map(Done::Written)
+                .map(JobOutcome::Written)
         });
     }
 
-    fn start(&mut self, work: impl FnOnce(&mut Writer) -> Result<Done, Error> + Send + 'static) {
+    fn start(
+        &mut self,
+        work: impl FnOnce(&mut Writer) -> Result<JobOutcome, Error> + Send + 'static,
+    ) {
         let mut writer = self.writer.take().expect("no job runs");
         self.is_job_stale = false;
         self.job = Some(Job::start(move || {

@@ -8,7 +8,7 @@ use super::settings::Settings;
 use crate::format::schema::{Field, Type};
 use crate::limits::SAMPLE_RECORDS;
 use crate::records::Change;
-use crate::records::evolve::{self, Wanted};
+use crate::records::evolve::{self, NeededColumns};
 use crate::records::shape::Shape;
 
 pub(super) struct Proposal<'p> {
@@ -22,13 +22,13 @@ pub(super) struct Proposal<'p> {
 
 impl Proposal<'_> {
     /// Returns the columns that the change needs, or `None` if the table has them.
-    pub(super) fn wanted(&self) -> Result<Option<Wanted>, Error> {
+    pub(super) fn wanted(&self) -> Result<Option<NeededColumns>, Error> {
         // Without `schema.evolve`, only a new table gets columns.
         let may_grow = self.settings.evolves || self.shape.schema.fields.is_empty();
         let own = if may_grow {
             self.own_columns()
         } else {
-            Ok(Wanted::default())
+            Ok(NeededColumns::default())
         };
         let (wanted, changed) = own.and_then(|own| self.tried(own)).or_else(|error| {
             // The record does not fit even with its own columns. A rescue column can take the values that fit no
@@ -37,8 +37,8 @@ impl Proposal<'_> {
                 return Err(error);
             }
             // The record's new fields still get columns, unless the table can have no more.
-            let rescuing = |wanted: Wanted| {
-                self.tried(Wanted {
+            let rescuing = |wanted: NeededColumns| {
+                self.tried(NeededColumns {
                     needs_rescue: true,
                     ..wanted
                 })
@@ -51,7 +51,7 @@ impl Proposal<'_> {
             // The last resort adds only the rescue column, which is not enough for a new table.
             growing
                 .or_else(|| {
-                    rescuing(Wanted::default())
+                    rescuing(NeededColumns::default())
                         .ok()
                         .filter(|_| !self.shape.schema.fields.is_empty())
                 })
@@ -71,8 +71,8 @@ impl Proposal<'_> {
         }))
     }
 
-    fn own_columns(&self) -> Result<Wanted, Error> {
-        Ok(Wanted {
+    fn own_columns(&self) -> Result<NeededColumns, Error> {
+        Ok(NeededColumns {
             declared: self.settings.declared.columns.clone(),
             found: self.change.columns()?,
             is_from_schema: self.change.schemas()[1].is_some(),
@@ -87,7 +87,7 @@ impl Proposal<'_> {
     }
 
     /// Returns the columns with the shape that they lead to, if the change fits that.
-    fn tried(&self, wanted: Wanted) -> Result<(Wanted, Shape), Error> {
+    fn tried(&self, wanted: NeededColumns) -> Result<(NeededColumns, Shape), Error> {
         let changed = wanted.applied_to(self.shape)?;
         self.change
             .write(&changed, wanted.needs_rescue, &mut Vec::new())?;
@@ -96,7 +96,7 @@ impl Proposal<'_> {
 
     /// One record says little about plain JSON: 10 may be followed by 10.5, and an empty array by a full one. The
     /// fields of the later records are added in the same step, which spares the table a schema for each.
-    fn sampled(&self, own: Wanted) -> Wanted {
+    fn sampled(&self, own: NeededColumns) -> NeededColumns {
         // A later record whose columns cannot be inferred adds none. It gets its error in its own turn.
         let mut all = own.clone();
         self.for_later(|other| evolve::unite(&mut all.found, other.columns().unwrap_or_default()));

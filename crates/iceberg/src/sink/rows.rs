@@ -13,7 +13,7 @@ use super::proposal::Proposal;
 use super::settings::Settings;
 use crate::format::metadata::NewTable;
 use crate::limits::SCHEMA_ATTEMPTS;
-use crate::records::evolve::Wanted;
+use crate::records::evolve::NeededColumns;
 use crate::records::following::Marks;
 use crate::records::shape::Shape;
 use crate::records::{declared, envelope};
@@ -44,13 +44,13 @@ pub(super) struct Rows {
     pub(super) aligned: Option<[data::Schema; 2]>,
 }
 
-pub(super) enum Added {
+pub(super) enum AddOutcome {
     Row,
     /// A row with a value in the rescue column, and why that value does not fit.
     Rescued(Error),
     Tombstone,
     /// The table has to change first.
-    Needs(Wanted),
+    Needs(NeededColumns),
 }
 
 impl Rows {
@@ -83,7 +83,7 @@ impl Rows {
     }
 
     /// Adds the first of these records. The others help to find the types of new columns.
-    pub(super) fn add(&mut self, records: &[SinkRecord]) -> Result<Added, Error> {
+    pub(super) fn add(&mut self, records: &[SinkRecord]) -> Result<AddOutcome, Error> {
         let settings = &*self.settings;
         let record = &records[0];
         let start = self.batch.bytes.len();
@@ -96,7 +96,7 @@ impl Rows {
             .shaping
             .change(record, has_events, &mut self.tapes)?
         else {
-            return Ok(Added::Tombstone);
+            return Ok(AddOutcome::Tombstone);
         };
 
         // This gives the columns that the record needs, `None` if the shape has them, or an error if it cannot fit.
@@ -113,9 +113,9 @@ impl Rows {
             // A delete lacks the columns for a new table, so it is read again later. Any other record creates it.
             return if change.is_delete() {
                 self.has_skipped_deletes = true;
-                Ok(Added::Row)
+                Ok(AddOutcome::Row)
             } else {
-                Ok(Added::Needs(
+                Ok(AddOutcome::Needs(
                     needs(&Shape::empty(&settings.declared))?.unwrap_or_default(),
                 ))
             };
@@ -148,21 +148,21 @@ impl Rows {
                     if change.fields().is_some() {
                         self.known_schemas.clear();
                     }
-                    return other.map(|wanted| Added::Needs(wanted.unwrap_or_default()));
+                    return other.map(|wanted| AddOutcome::Needs(wanted.unwrap_or_default()));
                 }
             }
         }
 
         // Without an error so far, a record that does not fit as it is fits with the rescue column.
         let (has_unchanged, added) = match written {
-            Ok(has_unchanged) => (has_unchanged, Added::Row),
+            Ok(has_unchanged) => (has_unchanged, AddOutcome::Row),
             Err(reason) => {
                 bytes.truncate(start);
                 (
                     change
                         .write(shape, true, bytes)
                         .inspect_err(|_| bytes.truncate(start))?,
-                    Added::Rescued(reason),
+                    AddOutcome::Rescued(reason),
                 )
             }
         };
@@ -236,7 +236,7 @@ impl Rows {
     pub(super) async fn prepare_table(
         &self,
         target: &Target,
-        wanted: Wanted,
+        wanted: NeededColumns,
     ) -> Result<Arc<Columns>, Error> {
         let settings = Arc::clone(&self.settings);
         let target = target.clone();
@@ -292,7 +292,7 @@ impl Rows {
 pub(super) fn create(
     settings: &Settings,
     target: &Target,
-    wanted: &Wanted,
+    wanted: &NeededColumns,
     copy_mark: Option<&str>,
 ) -> Result<(), Error> {
     let schema = wanted.applied_to(&Shape::empty(&settings.declared))?.schema;

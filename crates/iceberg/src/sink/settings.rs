@@ -15,7 +15,7 @@ use crate::catalog::{self, Catalog, TableName};
 use crate::format::metadata::Properties;
 use crate::format::partition::Transform;
 use crate::limits::{KEPT_INTERVALS, SNAPSHOT_AGE_MAX, SNAPSHOT_AGE_MIN};
-use crate::records::shape::Declared;
+use crate::records::shape::DeclaredColumns;
 use crate::records::{EXTRAS, Extra, Shaping, declared};
 use crate::table::Target;
 use crate::waiter::Waiter;
@@ -73,7 +73,7 @@ pub(crate) struct Settings {
     table: String,
     scratch: PathBuf,
     pub(super) shaping: Shaping,
-    pub(super) declared: Arc<Declared>,
+    pub(super) declared: Arc<DeclaredColumns>,
     pub(super) evolves: bool,
     pub(super) partitioning: Vec<(String, Transform)>,
     /// From `table.property.*`.
@@ -210,7 +210,7 @@ impl Settings {
                 key_column: config.get("key.column")?,
                 extras: extras(config)?,
             },
-            declared: Arc::new(Declared {
+            declared: Arc::new(DeclaredColumns {
                 columns: declared::columns(&text("columns")?)?,
                 rescue: filled("rescue.column")?,
                 is_copy: copy.is_some(),

@@ -7,7 +7,7 @@ use klamm_connect_api::data::{SchemaAndValue, json};
 use klamm_connect_api::{SinkRecord, SinkTaskContext, config};
 
 use super::feed::Feed;
-use super::rows::{Added, Rows};
+use super::rows::{AddOutcome, Rows};
 use super::settings::Settings;
 use crate::records::shape::Shape;
 use crate::table::mark::Offsets;
@@ -36,7 +36,7 @@ fn misfit(more: &[(&str, &str)], key: &str, value: &str) -> String {
     let settings = Arc::new(Settings::parse(&given.collect()).unwrap());
 
     let first = record(r#"{"id": 1}"#, r#"{"n": 1, "a": {"list": [{"b": 1}]}}"#);
-    let Added::Needs(wanted) = Rows::new(Arc::clone(&settings), "t", None)
+    let AddOutcome::Needs(wanted) = Rows::new(Arc::clone(&settings), "t", None)
         .add(&[first])
         .unwrap()
     else {
@@ -109,7 +109,7 @@ fn a_later_record_that_does_not_fit_adds_no_nested_field() {
     ]
     .map(|value| record(r#"{"id": 1}"#, value));
 
-    let Added::Needs(wanted) = Rows::new(settings, "t", None).add(&records).unwrap() else {
+    let AddOutcome::Needs(wanted) = Rows::new(settings, "t", None).add(&records).unwrap() else {
         panic!("the first record asks for no table");
     };
     let found = format!("{:?}", wanted.found);

@@ -20,7 +20,7 @@ use klamm_config::RemoteConfig;
 use klamm_connect_api::{Context, Error};
 
 use self::mark::Mark;
-use crate::catalog::{Catalog, Loaded, TableName};
+use crate::catalog::{Catalog, LoadedTable, TableName};
 use crate::files::Files;
 use crate::format::manifest::{self, Entry, Status};
 use crate::format::manifest_list::{self, Manifest};
@@ -59,7 +59,7 @@ impl Target {
         Ok(self
             .catalog
             .load(&self.name)?
-            .map(|Loaded { metadata, access }| {
+            .map(|LoadedTable { metadata, access }| {
                 let mut files = Files::new(self.waiter.clone(), self.remote.clone());
                 files.set_access(access);
                 Table {
@@ -99,7 +99,7 @@ impl Table {
     pub(crate) fn refresh(&mut self) -> Result<(), Error> {
         let loaded = self.target.catalog.load(&self.target.name)?;
         let loaded = loaded.filter(|loaded| loaded.metadata.table_uuid == self.metadata.table_uuid);
-        let Loaded { metadata, access } = loaded.ok_or_else(|| self.target.gone())?;
+        let LoadedTable { metadata, access } = loaded.ok_or_else(|| self.target.gone())?;
         self.metadata = metadata;
         self.files.set_access(access);
         Ok(())

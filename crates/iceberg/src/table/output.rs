@@ -5,7 +5,7 @@ use tempfile::{SpooledData, SpooledTempFile};
 
 use super::Table;
 use crate::data::deletes::{self, Positions};
-use crate::data::write::Written;
+use crate::data::write::WrittenFile;
 use crate::format::manifest::DataFile;
 use crate::format::partition::Partition;
 use crate::limits::PART_BYTES;
@@ -31,7 +31,7 @@ impl<'t> Output<'t> {
     /// Returns the file's URL.
     pub(crate) fn add(
         &mut self,
-        Written { file, content }: Written,
+        WrittenFile { file, content }: WrittenFile,
         (spec_id, partition): SpecPartition,
     ) -> Result<String, Error> {
         let path = self.table.new_url("data", "parquet");

@@ -54,7 +54,7 @@ pub(super) struct Key {
 
 /// The outcome of a batch.
 #[derive(Default)]
-pub(super) struct Reduced {
+pub(super) struct ReducedBatch {
     /// All keys that change, sorted by their hashes.
     pub(super) keys: Vec<Key>,
     /// The new rows, in the order of their records.
@@ -260,7 +260,11 @@ impl Upserts {
 
     /// Reduces a batch to each key's latest change. Rows whose unchanged fields are filled in are
     /// added to the batch's bytes.
-    pub(super) fn reduce(&mut self, table: &Table, batch: &mut Batch) -> Result<Reduced, Error> {
+    pub(super) fn reduce(
+        &mut self,
+        table: &Table,
+        batch: &mut Batch,
+    ) -> Result<ReducedBatch, Error> {
         let mut buffer = Vec::new();
         let hashes = batch.rows.iter().map(|row| {
             self.hasher
@@ -274,7 +278,7 @@ impl Upserts {
         // Lists that grow leave freed memory behind, which the allocator keeps for a while.
         let mut hashes = Vec::with_capacity(changes.len());
         hashes.extend(by_key().map(hash_of));
-        let mut reduced = Reduced::default();
+        let mut reduced = ReducedBatch::default();
         reduced.keys.reserve_exact(hashes.len());
         reduced.rows.reserve_exact(hashes.len());
         let found = self.look_up(&hashes)?;
@@ -332,7 +336,7 @@ impl Upserts {
     }
 }
 
-impl Reduced {
+impl ReducedBatch {
     /// Applies one key's changes of the batch. `key` has the key's stamp in the table, and `latest` its row there, if
     /// an unchanged field needs that.
     fn add(

@@ -14,7 +14,7 @@ use super::mark::{Mark, Offsets, Witness};
 use super::output::Output;
 use super::snapshot::Draft;
 use super::stamp::Stamp;
-use super::upsert::{Key, Reduced, Upserts, slice};
+use super::upsert::{Key, ReducedBatch, Upserts, slice};
 use super::{Table, Target, tombstones};
 use crate::data::write::{FileWriter, Layout};
 use crate::format::manifest::DataFile;
@@ -22,7 +22,7 @@ use crate::format::partition::Partition;
 use crate::format::row::Fields;
 use crate::format::schema::Schema;
 use crate::limits::STAGED_FILES_MAX;
-use crate::records::shape::{Declared, Shape};
+use crate::records::shape::{DeclaredColumns, Shape};
 
 /// The property of a copy's table that names the copy. This is a stored format.
 pub(crate) const COPY_MARK: &str = "klamm.copy";
@@ -86,7 +86,7 @@ pub(crate) struct Writer {
 }
 
 impl Columns {
-    pub(crate) fn of(table: &Table, declared: &Arc<Declared>) -> Result<Arc<Self>, Error> {
+    pub(crate) fn of(table: &Table, declared: &Arc<DeclaredColumns>) -> Result<Arc<Self>, Error> {
         let shape = Shape::of(&table.metadata, &table.target.topic, declared)?;
         Ok(Arc::new(Self {
             table_uuid: table.metadata.table_uuid.clone(),
@@ -171,9 +171,9 @@ impl Writer {
         // Upserts keep only the latest change of each key, and appends keep all rows.
         let reduced = match &mut upserts {
             Some(upserts) => upserts.reduce(table, &mut batch)?,
-            None => Reduced {
+            None => ReducedBatch {
                 rows: batch.rows.into_iter().map(|row| row.place).collect(),
-                ..Reduced::default()
+                ..ReducedBatch::default()
             },
         };
         // These events leave out a value as unchanged, and their key has no row to take it from.

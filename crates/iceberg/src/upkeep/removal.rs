@@ -3,7 +3,7 @@
 use klamm_connect_api::{Context, Error};
 
 use super::expire;
-use crate::catalog::Dropped;
+use crate::catalog::DropOutcome;
 use crate::table::Target;
 
 /// Removes a table, if it exists. Returns false if its files stay, because its property `gc.enabled` is false.
@@ -14,7 +14,7 @@ pub(crate) fn remove(target: &Target) -> Result<bool, Error> {
 
     // Other tables or branches may share the files of such a table.
     let purges = table.metadata.property("gc.enabled")?.unwrap_or(true);
-    if target.catalog.remove(&target.name, purges)? == Dropped::WithoutFiles && purges {
+    if target.catalog.remove(&target.name, purges)? == DropOutcome::WithoutFiles && purges {
         let location = &table.metadata.location;
         expire::remove_all_files(&table).context(format!(
             "the table {} is dropped, but files of it remain in {location}",

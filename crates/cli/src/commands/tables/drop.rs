@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_connect::config::Settings;
-use klamm_iceberg::unstable::{Removal, Removed, Sinks};
+use klamm_iceberg::unstable::{Removal, RemovedTable, Sinks};
 
 use super::options::read_settings;
 use super::queries::Catalog;
@@ -76,7 +76,7 @@ impl DropTable {
     }
 }
 
-fn sentence(removed: &Removed) -> String {
+fn sentence(removed: &RemovedTable) -> String {
     let mut sentence = match &removed.connector {
         Some(connector) => format!(
             "deleted connector {connector}, and dropped table {}",
