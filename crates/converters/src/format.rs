@@ -25,14 +25,14 @@ pub(crate) trait Format: Sized + Send + Sync + 'static {
     }
 
     /// Returns the schema to register for a Connect schema.
-    fn describe(&self, schema: Option<&Schema>) -> Result<Described, String>;
+    fn describe(&self, schema: Option<&Schema>) -> Result<SchemaDescription, String>;
 
     /// Returns the name by which a registered schema chooses its subject.
     fn record_name(source: &Source) -> Option<String>;
 
     /// Prepares a registered schema for writing. `target` may differ from the schema that was
     /// described.
-    fn writer(&self, own: &Described, target: Source) -> Result<Self::Writer, String>;
+    fn writer(&self, own: &SchemaDescription, target: Source) -> Result<Self::Writer, String>;
 
     fn write(
         &self,
@@ -47,7 +47,7 @@ pub(crate) trait Format: Sized + Send + Sync + 'static {
     fn read(&self, reader: &Self::Reader, bytes: &[u8]) -> Result<SchemaAndValue, String>;
 }
 
-pub(crate) struct Described {
+pub(crate) struct SchemaDescription {
     pub(crate) text: String,
     /// The name of the record or message.
     pub(crate) name: Option<String>,

@@ -10,7 +10,7 @@ use klamm_connect_api::config::Config;
 use klamm_serdes::unstable::Parsed;
 use klamm_serdes::{Client, Error as Failure, Schema, SchemaId, SchemaType};
 
-use crate::format::{Described, Source};
+use crate::format::{SchemaDescription, Source};
 use crate::settings::chosen;
 
 const SUBJECT_NOT_FOUND: u32 = 40401;
@@ -108,7 +108,7 @@ impl Registry {
     pub(crate) async fn target(
         &self,
         topic: &str,
-        described: &Described,
+        described: &SchemaDescription,
     ) -> Result<(i32, Source), Error> {
         // The derived schema imports nothing from the registry. It is checked, and printed in the registry's
         // layout.

@@ -178,7 +178,7 @@ impl SourceTask for Task {
 /// Sends lines until the task is gone.
 fn follow(name: Option<&str>, start: i64, sender: &mpsc::Sender<Chunk>) -> io::Result<()> {
     let input: Box<dyn Read> = match name {
-        Some(name) => Box::new(Growing {
+        Some(name) => Box::new(GrowingFile {
             name,
             file: None,
             sender,
@@ -197,13 +197,13 @@ fn follow(name: Option<&str>, start: i64, sender: &mpsc::Sender<Chunk>) -> io::R
 }
 
 /// A file whose reads wait until it exists and has more bytes. It ends when the task is gone.
-struct Growing<'t> {
+struct GrowingFile<'t> {
     name: &'t str,
     file: Option<File>,
     sender: &'t mpsc::Sender<Chunk>,
 }
 
-impl Read for Growing<'_> {
+impl Read for GrowingFile<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while !self.sender.is_closed() {
             if self.file.is_none() && std::fs::exists(self.name)? {

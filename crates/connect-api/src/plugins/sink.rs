@@ -58,7 +58,8 @@ impl<C: SinkConnector> SinkFactory for Factory<C> {
     ) -> Later<'_, Result<Box<dyn StartedConnector>, Error>> {
         Box::pin(async move {
             let config = Config::new(C::config(), config)?;
-            Ok(Box::new(Started(C::start(config, context).await?)) as Box<dyn StartedConnector>)
+            Ok(Box::new(StartedSink(C::start(config, context).await?))
+                as Box<dyn StartedConnector>)
         })
     }
 
@@ -94,9 +95,9 @@ impl<C: SinkConnector> SinkFactory for Factory<C> {
     }
 }
 
-struct Started<C>(C);
+struct StartedSink<C>(C);
 
-impl<C: SinkConnector> StartedConnector for Started<C> {
+impl<C: SinkConnector> StartedConnector for StartedSink<C> {
     fn task_configs(&self, max_tasks: usize) -> Later<'_, Result<Vec<Settings>, Error>> {
         Box::pin(self.0.task_configs(max_tasks))
     }

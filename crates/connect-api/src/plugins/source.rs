@@ -69,7 +69,8 @@ impl<C: SourceConnector> SourceFactory for Factory<C> {
     ) -> Later<'_, Result<Box<dyn StartedConnector>, Error>> {
         Box::pin(async move {
             let config = Config::new(C::config(), config)?;
-            Ok(Box::new(Started(C::start(config, context).await?)) as Box<dyn StartedConnector>)
+            Ok(Box::new(StartedSource(C::start(config, context).await?))
+                as Box<dyn StartedConnector>)
         })
     }
 
@@ -109,9 +110,9 @@ impl<C: SourceConnector> SourceFactory for Factory<C> {
     }
 }
 
-struct Started<C>(C);
+struct StartedSource<C>(C);
 
-impl<C: SourceConnector> StartedConnector for Started<C> {
+impl<C: SourceConnector> StartedConnector for StartedSource<C> {
     fn task_configs(&self, max_tasks: usize) -> Later<'_, Result<Vec<Settings>, Error>> {
         Box::pin(self.0.task_configs(max_tasks))
     }

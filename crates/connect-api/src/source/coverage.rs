@@ -12,10 +12,10 @@ pub const GAPS_PART: &str = "gaps";
 
 /// The topics that a connector has written, by the worker's tracking of topics. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct WrittenTopics(Arc<Mutex<Known>>);
+pub struct WrittenTopics(Arc<Mutex<TopicHistory>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct TopicHistory {
     earlier: Vec<String>,
     ids: Option<TopicIds>,
 }

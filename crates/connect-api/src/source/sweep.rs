@@ -58,10 +58,10 @@ pub struct SweepOutcome {
 
 /// The outcomes that a source has not seen yet. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct SweepOutcomes(Arc<Mutex<Unseen>>);
+pub struct SweepOutcomes(Arc<Mutex<PendingOutcomes>>);
 
 #[derive(Debug, Default)]
-struct Unseen {
+struct PendingOutcomes {
     outcomes: Vec<SweepOutcome>,
     /// The ids of the sweeps whose only problem is that their topic has lost its start.
     lost_starts: BTreeSet<String>,

@@ -29,7 +29,7 @@ pub(super) struct Pipeline {
 }
 
 /// A source record that is ready for the producer.
-pub(super) struct Encoded {
+pub(super) struct EncodedRecord {
     pub(super) topic: Arc<str>,
     pub(super) partition: Option<i32>,
     pub(super) raw: RawRecord,
@@ -96,7 +96,7 @@ impl Pipeline {
     }
 
     /// Returns `None` if a transform drops the record.
-    pub(super) async fn encode(&self, record: Record) -> Result<Option<Encoded>, Failure> {
+    pub(super) async fn encode(&self, record: Record) -> Result<Option<EncodedRecord>, Failure> {
         let sink_offset = None;
         let Some(record) = self.transform(record, sink_offset)? else {
             return Ok(None);
@@ -131,7 +131,7 @@ impl Pipeline {
         }
         raw.key = self.key.encode(&topic, &key).await?;
         raw.value = self.value.encode(&topic, &value).await?;
-        Ok(Some(Encoded {
+        Ok(Some(EncodedRecord {
             topic,
             partition,
             raw,

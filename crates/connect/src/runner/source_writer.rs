@@ -7,7 +7,7 @@ use klamm_client::{
     Delivered, Delivery, DeliveryError, ErrorCode, Header, ProducerRecord, Records, SendError,
 };
 
-use super::pipeline::{Encoded, Failure, Pipeline};
+use super::pipeline::{EncodedRecord, Failure, Pipeline};
 use super::sweep::Comparisons;
 use super::tolerance::Stop;
 use super::topic_creation::TopicCreation;
@@ -66,7 +66,7 @@ impl InFlight {
 }
 
 /// The topic that was created and noted last.
-type Prepared = Option<Arc<str>>;
+type PreparedTopic = Option<Arc<str>>;
 
 impl SourceWriter {
     /// Sends the records of one poll, and queues them in `in_flight`. A record may also have only an offset to
@@ -253,7 +253,7 @@ impl SourceWriter {
         records: &Records,
         place: &Record,
         partition: Map,
-        prepared: &mut Prepared,
+        prepared: &mut PreparedTopic,
     ) -> Result<(), Error> {
         let batch = Arc::new(BatchOrigin {
             partition,
@@ -322,7 +322,7 @@ impl SourceWriter {
         run: &Run,
         record: Record,
         headers: Option<&[Header<'_>]>,
-        prepared: &mut Prepared,
+        prepared: &mut PreparedTopic,
     ) -> Result<Option<Delivery>, Stop> {
         // The pipeline consumes the record, so it is cloned if a retry or the error log could need it.
         let original = self
@@ -334,7 +334,7 @@ impl SourceWriter {
             Err(failure) => self.recover(failure, original).await?,
         };
 
-        let Some(Encoded {
+        let Some(EncodedRecord {
             topic,
             partition,
             raw,
@@ -372,7 +372,7 @@ impl SourceWriter {
         &mut self,
         run: &Run,
         topic: &Arc<str>,
-        prepared: &mut Prepared,
+        prepared: &mut PreparedTopic,
     ) -> Result<(), Error> {
         if prepared
             .as_ref()
@@ -393,7 +393,7 @@ impl SourceWriter {
         &self,
         failure: Failure,
         original: Option<Box<Record>>,
-    ) -> Result<Option<Encoded>, Stop> {
+    ) -> Result<Option<EncodedRecord>, Stop> {
         let retried = match original.as_deref() {
             Some(record) => {
                 self.tolerance

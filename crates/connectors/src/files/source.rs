@@ -42,7 +42,7 @@ pub(crate) struct FileSource {
 }
 
 #[derive(Clone)]
-struct Found {
+struct MatchedFile {
     path: PathBuf,
     metadata: Metadata,
     /// Whether its name does not match, or it no longer has one. Such a file is read to its end if
@@ -165,13 +165,13 @@ impl Reader for FileSource {
 
 impl FileSource {
     /// Lists the files that may have to be read, the oldest change first, and forgets those that are gone.
-    fn look(&mut self) -> io::Result<Vec<Found>> {
+    fn look(&mut self) -> io::Result<Vec<MatchedFile>> {
         // An open file counts as rotated, unless the folder still lists it under a matching name.
         let mut found = BTreeMap::new();
         for (inode, file) in &self.open {
             found.insert(
                 *inode,
-                Found {
+                MatchedFile {
                     path: self.cursors[inode].path.clone(),
                     metadata: file.metadata()?,
                     is_rotated: true,
@@ -198,7 +198,7 @@ impl FileSource {
             {
                 found.insert(
                     metadata.ino(),
-                    Found {
+                    MatchedFile {
                         is_rotated: !self.pattern.is_match(&name),
                         path,
                         metadata,
@@ -223,7 +223,11 @@ impl FileSource {
     }
 
     /// Creates the file's cursor from its stored offset.
-    async fn adopt(&mut self, file: &Found, context: &SourceTaskContext) -> Result<(), Error> {
+    async fn adopt(
+        &mut self,
+        file: &MatchedFile,
+        context: &SourceTaskContext,
+    ) -> Result<(), Error> {
         let inode = file.metadata.ino();
         if self.cursors.contains_key(&inode) {
             return Ok(());
@@ -240,7 +244,7 @@ impl FileSource {
 
     /// Sends the file's new lines. It takes and returns `self`, since the reading moves to another
     /// thread.
-    async fn catch_up(mut self, found: Found, outbox: &mut Outbox) -> Result<Self, Error> {
+    async fn catch_up(mut self, found: MatchedFile, outbox: &mut Outbox) -> Result<Self, Error> {
         let inode = found.metadata.ino();
         let changed = found.metadata.modified()?;
         let age = changed.elapsed().unwrap_or_default();
@@ -274,7 +278,7 @@ impl FileSource {
     /// Reads one batch and returns whether this version of the file has more.
     fn read(
         &mut self,
-        found: &Found,
+        found: &MatchedFile,
         version: Version,
         records: &mut Vec<SourceRecord>,
     ) -> Result<bool, Error> {

@@ -27,11 +27,11 @@ const IMAGES: [&str; 2] = ["before", "after"];
 pub(super) struct Columns {
     store: Arc<dyn ObjectStore>,
     connector: String,
-    topics: HashMap<Arc<str>, Known>,
+    topics: HashMap<Arc<str>, TopicColumns>,
 }
 
 #[derive(Default)]
-struct Known {
+struct TopicColumns {
     /// The number of the newest version that was read, and its columns. These are a stored format.
     version: u64,
     columns: Vec<Column>,
@@ -98,7 +98,7 @@ impl Columns {
     }
 }
 
-impl Known {
+impl TopicColumns {
     /// Finds the columns of the fields, and stores those that are new.
     async fn follow(
         &mut self,

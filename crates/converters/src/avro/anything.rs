@@ -5,7 +5,7 @@ use klamm_formats::avro::Encode;
 use serde_json::json;
 
 use super::MAP_ENTRY;
-use crate::format::Described;
+use crate::format::SchemaDescription;
 use crate::values::{in_java_order, mismatch};
 
 pub(super) const NAME: &str = "io.confluent.connect.avro.Anything";
@@ -14,7 +14,7 @@ const PRIMITIVES: [&str; 7] = [
 ];
 const FIELDS: usize = PRIMITIVES.len() + 2;
 
-pub(super) fn described() -> Described {
+pub(super) fn described() -> SchemaDescription {
     let pair = ["key", "value"].map(|name| json!({"name": name, "type": NAME}));
     let lists = [
         ("array", json!(NAME)),
@@ -34,7 +34,7 @@ pub(super) fn described() -> Described {
         .collect();
 
     let text = json!({"type": "record", "name": NAME, "fields": fields}).to_string();
-    Described {
+    SchemaDescription {
         text,
         name: Some(NAME.to_owned()),
     }

@@ -10,13 +10,13 @@ use super::{
     AvroFormat, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
     MAP_ENTRY, RECORD_DOC, UNION, UNNAMED,
 };
-use crate::format::{Described, within};
+use crate::format::{SchemaDescription, within};
 use crate::names::split;
 use crate::values::{
     self, FIXED_SIZE, PRECISION, chosen_member, has_same_shape, has_text_keys, inner, symbols,
 };
 
-pub(super) fn schema(format: &AvroFormat, schema: &Schema) -> Result<Described, String> {
+pub(super) fn schema(format: &AvroFormat, schema: &Schema) -> Result<SchemaDescription, String> {
     let mut describer = Describer {
         format,
         defined: HashMap::new(),
@@ -30,7 +30,7 @@ pub(super) fn schema(format: &AvroFormat, schema: &Schema) -> Result<Described, 
         [Some("record"), Some(namespace), Some(name)] => Some(format!("{namespace}.{name}")),
         _ => None,
     };
-    Ok(Described {
+    Ok(SchemaDescription {
         text: json.to_string(),
         name,
     })

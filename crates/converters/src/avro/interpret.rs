@@ -23,14 +23,14 @@ use crate::units;
 use crate::values::{self, FIXED_SIZE, PRECISION};
 
 /// An Avro schema with its meaning in Connect.
-pub(super) struct Interpreted {
+pub(super) struct InterpretedSchema {
     pub(super) avro: Avro,
     schema: Schema,
     /// The records that contain themselves. Inside them, an empty struct stands in their place.
     recursive: HashMap<Id, Schema>,
 }
 
-impl Interpreted {
+impl InterpretedSchema {
     pub(super) fn new(
         format: &AvroFormat,
         avro: Avro,

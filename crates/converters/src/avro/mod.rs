@@ -13,9 +13,9 @@ use klamm_formats::avro::{Avro, Kind, Type};
 use klamm_serdes::SchemaType;
 use klamm_serdes::unstable::Parsed;
 
-use self::interpret::Interpreted;
+use self::interpret::InterpretedSchema;
 use self::write::Encoder;
-use crate::format::{Described, Format, OTHER_TYPE, Source};
+use crate::format::{Format, OTHER_TYPE, SchemaDescription, Source};
 use crate::names::Naming;
 use crate::settings::{all, flag, only};
 
@@ -46,8 +46,8 @@ pub(crate) struct AvroFormat {
 }
 
 pub(crate) struct Reader {
-    written: Interpreted,
-    latest: Option<Interpreted>,
+    written: InterpretedSchema,
+    latest: Option<InterpretedSchema>,
 }
 
 impl Format for AvroFormat {
@@ -123,7 +123,7 @@ impl Format for AvroFormat {
         })
     }
 
-    fn describe(&self, schema: Option<&Schema>) -> Result<Described, String> {
+    fn describe(&self, schema: Option<&Schema>) -> Result<SchemaDescription, String> {
         schema.map_or_else(
             || Ok(anything::described()),
             |schema| describe::schema(self, schema),
@@ -138,7 +138,7 @@ impl Format for AvroFormat {
         matches!(root.kind, Kind::Record { .. }).then(|| root.name.clone())
     }
 
-    fn writer(&self, _: &Described, target: Source) -> Result<Avro, String> {
+    fn writer(&self, _: &SchemaDescription, target: Source) -> Result<Avro, String> {
         graph(target)
     }
 
@@ -156,7 +156,7 @@ impl Format for AvroFormat {
         let latest = latest.filter(|latest| latest.version != written.version);
         let interpret = |source: Source| {
             let version = source.version;
-            Interpreted::new(self, graph(source)?, version)
+            InterpretedSchema::new(self, graph(source)?, version)
         };
         Ok(Reader {
             written: interpret(written)?,

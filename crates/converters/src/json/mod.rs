@@ -17,7 +17,7 @@ use serde_json::Value as Json;
 
 use self::discriminators::Discriminators;
 use self::write::Encoder;
-use crate::format::{Described, Format, OTHER_TYPE, Source};
+use crate::format::{Format, OTHER_TYPE, SchemaDescription, Source};
 use crate::settings::{all, chosen, flag, only, word};
 
 const UNION: &str = "io.confluent.connect.json.OneOf";
@@ -37,7 +37,7 @@ pub(crate) struct JsonFormat {
 }
 
 /// A registered schema.
-pub(crate) struct Known {
+pub(crate) struct RegisteredSchema {
     parsed: Parsed,
     /// `None` if Connect's schemas cannot express it. For a writer also if it is the data's own.
     schema: Option<Schema>,
@@ -46,8 +46,8 @@ pub(crate) struct Known {
 
 impl Format for JsonFormat {
     const TYPE: SchemaType = SchemaType::Json;
-    type Writer = Known;
-    type Reader = Known;
+    type Writer = RegisteredSchema;
+    type Reader = RegisteredSchema;
 
     /// A `flag` has its default as second argument, and a `word` as its first choice. `only` declares a setting of
     /// Confluent's and refuses all values but the listed ones.
@@ -113,12 +113,12 @@ impl Format for JsonFormat {
         data.value.is_null() && !data.schema.as_ref().is_some_and(has_form)
     }
 
-    fn describe(&self, schema: Option<&Schema>) -> Result<Described, String> {
+    fn describe(&self, schema: Option<&Schema>) -> Result<SchemaDescription, String> {
         let json = match schema {
             Some(schema) => describe::any(self, schema, None)?,
             None => serde_json::json!({}),
         };
-        Ok(Described {
+        Ok(SchemaDescription {
             text: json.to_string(),
             name: json["title"].as_str().map(str::to_owned),
         })
@@ -130,7 +130,7 @@ impl Format for JsonFormat {
             .map(str::to_owned)
     }
 
-    fn writer(&self, own: &Described, target: Source) -> Result<Known, String> {
+    fn writer(&self, own: &SchemaDescription, target: Source) -> Result<RegisteredSchema, String> {
         let is_own = own.text.parse::<Json>().ok() == target.text.parse().ok();
         let mut discriminators = Discriminators::default();
         let schema = if is_own {
@@ -138,14 +138,19 @@ impl Format for JsonFormat {
         } else {
             interpret::schema(self, &target, &mut discriminators)?
         };
-        Ok(Known {
+        Ok(RegisteredSchema {
             parsed: target.parsed,
             discriminators,
             schema,
         })
     }
 
-    fn write(&self, known: &Known, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<(), String> {
+    fn write(
+        &self,
+        known: &RegisteredSchema,
+        data: &SchemaAndValue,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         let mut encoder = Encoder {
             format: self,
             discriminators: &known.discriminators,
@@ -157,11 +162,11 @@ impl Format for JsonFormat {
         Ok(())
     }
 
-    fn reader(&self, written: Source, latest: Option<Source>) -> Result<Known, String> {
+    fn reader(&self, written: Source, latest: Option<Source>) -> Result<RegisteredSchema, String> {
         let mut discriminators = Discriminators::default();
         let own = interpret::schema(self, &written, &mut discriminators)?;
         let Some(latest) = latest else {
-            return Ok(Known {
+            return Ok(RegisteredSchema {
                 schema: own,
                 parsed: written.parsed,
                 discriminators,
@@ -176,14 +181,14 @@ impl Format for JsonFormat {
         {
             return Err("a decimal has a different scale in the latest version".to_owned());
         }
-        Ok(Known {
+        Ok(RegisteredSchema {
             schema,
             parsed: latest.parsed,
             discriminators,
         })
     }
 
-    fn read(&self, known: &Known, bytes: &[u8]) -> Result<SchemaAndValue, String> {
+    fn read(&self, known: &RegisteredSchema, bytes: &[u8]) -> Result<SchemaAndValue, String> {
         self.validate(known, bytes)?;
         let Some(schema) = &known.schema else {
             return json::from_slice(bytes)
@@ -202,7 +207,7 @@ impl Format for JsonFormat {
 }
 
 impl JsonFormat {
-    fn validate(&self, known: &Known, bytes: &[u8]) -> Result<(), String> {
+    fn validate(&self, known: &RegisteredSchema, bytes: &[u8]) -> Result<(), String> {
         if !self.validates {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use klamm_connect_api::data::{DECIMAL, Schema, Type};
 
 use super::logical::LOGICAL_TYPES;
 use super::{ENUM, ProtobufFormat, TAG, TYPE, WRAPPERS, is_union};
-use crate::format::{Described, within};
+use crate::format::{SchemaDescription, within};
 use crate::names::split;
 use crate::values::{PRECISION, has_same_shape, inner, symbols};
 
@@ -15,7 +15,10 @@ const WRAPPER_OPTIONS: &str = r#"option java_package = "com.google.protobuf";
     option go_package = "google.golang.org/protobuf/types/known/wrapperspb"; option cc_enable_arenas = true;
     option objc_class_prefix = "GPB"; option csharp_namespace = "Google.Protobuf.WellKnownTypes";"#;
 
-pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Described, String> {
+pub(super) fn schema(
+    format: &ProtobufFormat,
+    schema: &Schema,
+) -> Result<SchemaDescription, String> {
     if schema.kind() != Type::Struct {
         return wrappers(schema);
     }
@@ -47,13 +50,13 @@ pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Describ
         .iter()
         .map(|file| format!("import \"{file}\";"))
         .collect();
-    Ok(Described {
+    Ok(SchemaDescription {
         text: format!("syntax = \"proto3\"; {package} {imports} {message}"),
         name: Some(full_name),
     })
 }
 
-fn wrappers(schema: &Schema) -> Result<Described, String> {
+fn wrappers(schema: &Schema) -> Result<SchemaDescription, String> {
     let is_logical = LOGICAL_TYPES
         .iter()
         .any(|(name, ..)| schema.name() == Some(name));
@@ -72,7 +75,7 @@ fn wrappers(schema: &Schema) -> Result<Described, String> {
         "syntax = \"proto3\"; package google.protobuf; {WRAPPER_OPTIONS} {}",
         messages.concat()
     );
-    Ok(Described {
+    Ok(SchemaDescription {
         text,
         name: Some(name.to_owned()),
     })

@@ -8,13 +8,13 @@ use prost_reflect::{
     EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax,
 };
 
-use super::{ENUM, Linked, ProtobufFormat, TAG, TYPE, UNION, logical, wrapped};
+use super::{ENUM, LinkedFile, ProtobufFormat, TAG, TYPE, UNION, logical, wrapped};
 use crate::format::within;
 use crate::limits::Budget;
 use crate::values::PRECISION;
 
 /// A message with its meaning in Connect.
-pub(super) struct Interpreted {
+pub(super) struct InterpretedMessage {
     pub(super) message: MessageDescriptor,
     pub(super) schema: Schema,
     /// For each message by its full name, the origins of its struct's fields.
@@ -29,10 +29,10 @@ pub(super) enum Member {
     Oneof(OneofDescriptor),
 }
 
-impl Interpreted {
+impl InterpretedMessage {
     pub(super) fn new(
         format: &ProtobufFormat,
-        file: &Linked,
+        file: &LinkedFile,
         message: MessageDescriptor,
     ) -> Result<Self, String> {
         let mut interpreter = Interpreter {
@@ -63,7 +63,7 @@ impl Interpreted {
 
 struct Interpreter<'a> {
     format: &'a ProtobufFormat,
-    file: &'a Linked,
+    file: &'a LinkedFile,
     /// The messages whose fields are being interpreted.
     open: Vec<MessageDescriptor>,
     members: HashMap<String, Vec<Member>>,

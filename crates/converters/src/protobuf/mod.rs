@@ -19,8 +19,8 @@ use klamm_serdes::unstable::{
 use parking_lot::Mutex;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
-use self::interpret::Interpreted;
-use crate::format::{Described, Format, OTHER_TYPE, Source};
+use self::interpret::InterpretedMessage;
+use crate::format::{Format, OTHER_TYPE, SchemaDescription, Source};
 use crate::names::{Naming, split};
 use crate::settings::{all, flag, only};
 
@@ -69,12 +69,12 @@ pub(crate) struct Writer {
 pub(crate) struct Reader {
     written: FileDescriptor,
     /// The file whose messages are decoded: the written one, or the latest.
-    file: Linked,
+    file: LinkedFile,
     /// The messages that records have named, by their full names.
-    messages: Mutex<HashMap<String, Arc<Interpreted>>>,
+    messages: Mutex<HashMap<String, Arc<InterpretedMessage>>>,
 }
 
-struct Linked {
+struct LinkedFile {
     descriptor: FileDescriptor,
     /// Confluent's parameters, by the full name of a field and their key.
     parameters: HashMap<(String, String), String>,
@@ -180,7 +180,7 @@ impl Format for ProtobufFormat {
         })
     }
 
-    fn describe(&self, schema: Option<&Schema>) -> Result<Described, String> {
+    fn describe(&self, schema: Option<&Schema>) -> Result<SchemaDescription, String> {
         describe::schema(
             self,
             schema.ok_or("the data has no schema, which Protobuf needs")?,
@@ -199,7 +199,7 @@ impl Format for ProtobufFormat {
         )
     }
 
-    fn writer(&self, own: &Described, target: Source) -> Result<Writer, String> {
+    fn writer(&self, own: &SchemaDescription, target: Source) -> Result<Writer, String> {
         let message = namesake(
             &link(&target)?.descriptor,
             own.name.as_deref().unwrap_or_default(),
@@ -256,13 +256,17 @@ impl Format for ProtobufFormat {
 }
 
 impl Reader {
-    fn interpreted(&self, format: &ProtobufFormat, name: &str) -> Result<Arc<Interpreted>, String> {
+    fn interpreted(
+        &self,
+        format: &ProtobufFormat,
+        name: &str,
+    ) -> Result<Arc<InterpretedMessage>, String> {
         let mut messages = self.messages.lock();
         if let Some(known) = messages.get(name) {
             return Ok(Arc::clone(known));
         }
 
-        let new = Arc::new(Interpreted::new(
+        let new = Arc::new(InterpretedMessage::new(
             format,
             &self.file,
             namesake(&self.file.descriptor, name)?,
@@ -272,11 +276,11 @@ impl Reader {
     }
 }
 
-fn link(source: &Source) -> Result<Linked, String> {
+fn link(source: &Source) -> Result<LinkedFile, String> {
     let Parsed::Protobuf(parsed) = &source.parsed else {
         return Err(OTHER_TYPE.to_owned());
     };
-    Ok(Linked {
+    Ok(LinkedFile {
         descriptor: parsed.link()?,
         parameters: parsed.field_parameters(),
         version: source.version,

@@ -5,7 +5,7 @@ use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, OneofDescriptor, ReflectMessage, Value as Proto,
 };
 
-use super::interpret::{Interpreted, Member};
+use super::interpret::{InterpretedMessage, Member};
 use super::{ProtobufFormat, logical};
 use crate::format::within;
 use crate::limits::{Budget, VALUE_BYTES};
@@ -13,7 +13,7 @@ use crate::values::{self, from_integer, inner, union_of};
 
 pub(super) fn root(
     format: &ProtobufFormat,
-    of: &Interpreted,
+    of: &InterpretedMessage,
     message: &DynamicMessage,
     encoded: usize,
 ) -> Result<SchemaAndValue, String> {
@@ -32,7 +32,7 @@ pub(super) fn root(
 
 struct Decoder<'a> {
     format: &'a ProtobufFormat,
-    of: &'a Interpreted,
+    of: &'a InterpretedMessage,
     /// Bounds the depth and the memory of the value, since a few bytes can stand for a huge one.
     budget: Budget,
 }

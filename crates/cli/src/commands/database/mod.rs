@@ -30,10 +30,10 @@ pub(crate) enum DatabaseCommand {
     Status(status::ShowStatus),
     /// Pause reading and writing; the source retains its log in the meantime
     #[command(after_help = "Examples:\n  klamm database pause shop")]
-    Pause(Named),
+    Pause(CopyName),
     /// Continue after a pause or a failure
     #[command(after_help = "Examples:\n  klamm database resume shop")]
-    Resume(Named),
+    Resume(CopyName),
     Resync(resync::Resync),
     Verify(Box<verify::Verify>),
     Delete(delete::Delete),
@@ -56,7 +56,7 @@ impl DatabaseCommand {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Named {
+pub(crate) struct CopyName {
     /// The copy
     name: String,
 
@@ -64,7 +64,7 @@ pub(crate) struct Named {
     api: Api,
 }
 
-impl Named {
+impl CopyName {
     async fn pause(&self, output: &mut Output) -> Result<(), Failure> {
         let copy = worker::find(&self.api, &self.name).await?;
         for (_, connector) in copy.connectors() {

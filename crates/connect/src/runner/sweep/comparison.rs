@@ -41,7 +41,7 @@ static HASHERS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);
 pub(in crate::runner) struct Comparisons(HashMap<String, Comparison>);
 
 pub(in crate::runner) struct Comparison {
-    shared: Arc<Shared>,
+    shared: Arc<ComparisonState>,
     /// Dropping it ends the reading of the topic.
     _loading: JoinSet<()>,
     /// The slot of the index at which the next round of deletes starts.
@@ -56,7 +56,7 @@ pub(super) struct Loader {
     pub(super) turns: Arc<Semaphore>,
 }
 
-struct Shared {
+struct ComparisonState {
     loader: Loader,
     digests: Digests,
     /// After an error, all rows are written and the sweep fails.
@@ -134,7 +134,7 @@ impl Comparison {
             Err(error) => (Err(error), None),
         };
 
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ComparisonState {
             loader,
             digests: Digests::default(),
             index: Mutex::new(index),
@@ -190,7 +190,7 @@ impl Loader {
     }
 }
 
-impl Shared {
+impl ComparisonState {
     /// Indexes the unread records, and tells the source that it can send its rows.
     async fn load(self: Arc<Self>, unread: Option<(Consumer, Range<i64>)>) {
         if let Some((consumer, range)) = unread {

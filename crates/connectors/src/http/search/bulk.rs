@@ -73,7 +73,7 @@ pub(super) enum Operation {
 }
 
 /// The versions of the documents that have refused an offset as too low, by index, id and that offset.
-pub(super) type Outdated = HashMap<(String, String, i64), i64>;
+pub(super) type ConflictVersions = HashMap<(String, String, i64), i64>;
 
 pub(super) struct Bulk {
     nodes: Nodes,
@@ -82,13 +82,13 @@ pub(super) struct Bulk {
     /// The records' own versions are their offsets.
     pub(super) has_offset_versions: bool,
     /// The records that the last write found outdated.
-    pub(super) outdated: Outdated,
+    pub(super) outdated: ConflictVersions,
     pub(super) context: SinkTaskContext,
 }
 
 /// A document as it was read.
 #[derive(Deserialize)]
-struct Stored {
+struct StoredDocument {
     #[serde(default)]
     found: bool,
     #[serde(rename = "_seq_no")]
@@ -113,7 +113,7 @@ impl Bulk {
             mappings: Mappings::new(dates),
             last_version: 0,
             has_offset_versions: false,
-            outdated: Outdated::new(),
+            outdated: ConflictVersions::new(),
             context: SinkTaskContext::detached(),
         }
     }
@@ -228,10 +228,10 @@ impl Bulk {
     }
 
     /// Returns the documents of the actions that read theirs.
-    async fn read(&mut self, actions: &[Action]) -> Result<Vec<Stored>, Error> {
+    async fn read(&mut self, actions: &[Action]) -> Result<Vec<StoredDocument>, Error> {
         #[derive(Deserialize)]
         struct Response {
-            docs: Vec<Stored>,
+            docs: Vec<StoredDocument>,
         }
 
         let question = |action: &Action| {
@@ -358,7 +358,7 @@ impl Action {
     }
 
     /// Returns the action's lines of a bulk request. `time` is the version, unless the record has its own.
-    fn lines(&self, time: i64, stored: Option<Stored>) -> Result<String, Error> {
+    fn lines(&self, time: i64, stored: Option<StoredDocument>) -> Result<String, Error> {
         let head = |name: &str, mut fields: Json| {
             fields["_index"] = self.index.as_str().into();
             fields["_id"] = self.id.as_str().into();
@@ -399,7 +399,7 @@ impl Action {
 }
 
 /// Adds the stored fields as their text, so that their numbers keep all digits.
-fn completed(document: &str, kept: &[String], stored: Stored) -> Result<String, Error> {
+fn completed(document: &str, kept: &[String], stored: StoredDocument) -> Result<String, Error> {
     const FAILED: &str = "could not keep the unchanged fields of a document";
     let mut source = stored
         .source

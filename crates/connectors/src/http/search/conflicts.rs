@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_connect_api::{Error, SinkRecord, SinkTaskContext, TopicPartition};
 
-use super::bulk::{Action, Outdated};
+use super::bulk::{Action, ConflictVersions};
 use crate::limits::CONFLICTS_MAX;
 
 pub(super) const SETTING: &str = "klamm.version.conflicts";
@@ -40,7 +40,7 @@ impl Conflicts {
         &mut self,
         context: &SinkTaskContext,
         batch: impl Iterator<Item = (&SinkRecord, &Action)>,
-        outdated: &Outdated,
+        outdated: &ConflictVersions,
     ) -> Result<(), Error> {
         if self.open.is_empty() && outdated.is_empty() {
             return Ok(());
@@ -179,7 +179,7 @@ mod tests {
     /// Reviews the record for `a` at offset 0, whose document has version 2, and then another. Returns the warnings.
     async fn after(offset: i64, id: &str) -> Result<Vec<String>, Error> {
         let (mut conflicts, context) = (Conflicts::new(true), SinkTaskContext::detached());
-        let outdated = Outdated::from([(("i".to_owned(), "a".to_owned(), 0), 2)]);
+        let outdated = ConflictVersions::from([(("i".to_owned(), "a".to_owned(), 0), 2)]);
         for (offset, id) in [(0, "a"), (offset, id)] {
             let record = SinkRecord::new("t", 0, offset, SchemaAndValue::null());
             let (index, id, operation) = ("i".to_owned(), id.to_owned(), Operation::Delete);

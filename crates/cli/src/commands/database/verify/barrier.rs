@@ -31,7 +31,7 @@ pub(super) struct Barrier<'v> {
     role: Role,
     /// The marks by their topics.
     marks: HashMap<String, Mark>,
-    seen: Option<Seen>,
+    seen: Option<WorkerSnapshot>,
     consumer: Option<Consumer>,
 }
 
@@ -49,7 +49,7 @@ struct Mark {
 }
 
 /// The worker's last answers.
-struct Seen {
+struct WorkerSnapshot {
     at: Instant,
     copy: DatabaseCopy,
     /// The sink's committed offsets, as the REST API has them.
@@ -129,7 +129,7 @@ impl<'v> Barrier<'v> {
         })
     }
 
-    async fn look(&mut self) -> Result<&Seen, Failure> {
+    async fn look(&mut self) -> Result<&WorkerSnapshot, Failure> {
         let Verify { api, name, .. } = self.command;
         let seen = match self
             .seen
@@ -137,7 +137,7 @@ impl<'v> Barrier<'v> {
             .filter(|seen| seen.at.elapsed() < FRESH_FOR)
         {
             Some(seen) => seen,
-            None => Seen {
+            None => WorkerSnapshot {
                 copy: worker::find(api, name).await?,
                 offsets: api
                     .get(&["connectors", &self.role.connector(name), "offsets"])
