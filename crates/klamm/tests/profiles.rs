@@ -383,6 +383,17 @@ fn the_login_of_a_kcat_file_is_stored_as_kcat_reads_it() {
                 sasl.username=jürgen\\t\nsasl.password=k9\\u12\n";
     fs::write(user.path("app.conf"), file).unwrap();
     user.out("klamm profile create app --from app.conf");
+    // The client reads the certificate, so it has taken librdkafka's name for it.
+    fs::write(
+        user.path("tls.conf"),
+        "ssl.certificate.location=missing.pem\n",
+    )
+    .unwrap();
+    user.is_refused(
+        "klamm topic list --command-config tls.conf",
+        1,
+        "cannot read this PEM file",
+    );
 
     let shown: Value = serde_json::from_str(&user.out("klamm profile show app --json")).unwrap();
     assert_eq!(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klamm_client::unstable::Secrets;
-use klamm_client::{AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
+use klamm_client::{AdminConfig, ClientConfig, ConfigError, ConsumerConfig, ProducerConfig};
 use klamm_text::properties::{self, Property as Line};
 use klamm_text::providers::Providers;
 use klamm_text::{encoding, spelling};
@@ -25,6 +25,8 @@ static READ: Mutex<BTreeMap<PathBuf, ClientFile>> = Mutex::new(BTreeMap::new());
 pub(super) struct ClientFile {
     shown: String,
     lines: Arc<[Line]>,
+    /// Whether it is a file for kcat or librdkafka, whose names for TLS and SASL settings then apply.
+    is_for_kcat: bool,
 }
 
 impl std::fmt::Debug for ClientFile {
@@ -42,6 +44,7 @@ impl ClientFile {
                 Some(lines) => Ok(Self {
                     shown,
                     lines: lines.into(),
+                    is_for_kcat: true,
                 }),
                 None => Self::parse(shown, bytes),
             }
@@ -76,6 +79,7 @@ impl ClientFile {
         Ok(Self {
             shown,
             lines: lines.into(),
+            is_for_kcat: false,
         })
     }
 
@@ -128,9 +132,11 @@ impl ClientFile {
         known: &[&str],
         uses_elsewhere: impl Fn(&str) -> bool,
     ) -> Result<Properties, Failure> {
+        let is_known =
+            |name: &str| known.contains(&name) || self.is_for_kcat && is_security_setting(name);
         for line in self.lines.iter() {
             let name = line.key.as_str();
-            if !known.contains(&name) && !uses_elsewhere(name) {
+            if !is_known(name) && !uses_elsewhere(name) {
                 pass_over(name, &self.place(line))?;
             } else if encoding::is_misread_utf_8(&line.value) {
                 tracing::warn!(target: LOG_TARGET,
@@ -139,12 +145,22 @@ impl ClientFile {
                 );
             }
         }
-        self.select(|name| known.contains(&name))
+        self.select(is_known)
     }
 
     pub(super) fn place(&self, line: &Line) -> String {
         format!("{}:{}", self.shown, line.line)
     }
+}
+
+/// Whether every client has this TLS or SASL setting, under Kafka's name or librdkafka's.
+pub(super) fn is_security_setting(name: &str) -> bool {
+    (name.starts_with("ssl.") || name.starts_with("sasl."))
+        && !ClientConfig::names_without_effect().contains(&name)
+        && !matches!(
+            AdminConfig::default().set(name, ""),
+            Err(ConfigError::Unknown { .. })
+        )
 }
 
 /// Skips a setting that the client at hand does not have.

@@ -9,7 +9,7 @@ use std::path::{self, Path};
 use klamm_client::{AdminConfig, ClientConfig};
 use klamm_security::jaas::{self, LoginModule};
 
-use super::client_file::{ClientFile, pass_over};
+use super::client_file::{ClientFile, is_security_setting, pass_over};
 use super::profile::{Profile, READ_ONLY};
 use super::service::{self, Service};
 use super::{Connection, brokers_of, is_loopback};
@@ -173,15 +173,14 @@ impl Draft {
         }
 
         // The client knows librdkafka's names of the security settings, and shows which of Kafka's it has set.
-        let mut translated = AdminConfig::default();
-        let is_security = name.starts_with("ssl.") || name.starts_with("sasl.");
-        if !is_security || ClientConfig::names_without_effect().contains(&name) {
+        if !is_security_setting(name) {
             return Ok(false);
         }
-        match translated.set(name, value) {
-            Err(klamm_client::ConfigError::Unknown { .. }) => return Ok(false),
-            outcome => outcome.map_err(|error| Failure::new(error.to_string()))?,
-        }
+        let mut translated = AdminConfig::default();
+        translated
+            .set(name, value)
+            .map_err(|error| Failure::new(error.to_string()))?;
+
         for name in AdminConfig::names() {
             if let Some(value) = translated.client.security.get(name) {
                 self.settings.insert(name.to_owned(), value.to_owned());

@@ -50,6 +50,9 @@ pub struct Report {
     pub open_transactions: Vec<OpenTransaction>,
     /// The groups that have members in the source.
     pub active_groups: Vec<String>,
+    /// For share groups, the finished records that no copying can keep from being delivered again, because the source
+    /// only counts them.
+    pub unavoidable_repeats: BTreeMap<String, i64>,
 }
 
 impl Report {
@@ -539,6 +542,11 @@ impl Mirror {
                 let gaps = self.share_gaps(&source.name, &end_of).await?;
                 if gaps.is_empty() {
                     continue;
+                }
+                if let count @ 1.. = gaps.values().map(|gap| gap.repeated - gap.missing).sum() {
+                    report
+                        .unavoidable_repeats
+                        .insert(source.name.clone(), count);
                 }
                 share_group_status(&source, &gaps, active.contains(&source.name))
             } else {

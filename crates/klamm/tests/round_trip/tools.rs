@@ -36,7 +36,14 @@ impl Trip {
             || false,
         ) {
             Some(run) => assert_eq!(run.code, 0, "{line}: {run:?}"),
-            None => drop(self.target.succeed(line)),
+            // A promotion that was killed after its last write is complete, and is not repeated.
+            None => {
+                let run = self.target.run(line);
+                assert!(
+                    run.code == 0 || run.err.contains("is promoted already"),
+                    "{line}: {run:?}"
+                );
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
 use crate::terminal::quantities::duration_or_seconds;
-use crate::terminal::question::Caution;
+use crate::terminal::question::{Caution, listed};
 
 /// Fail over to an exact mirror: fence the source, copy the remaining records, and make the copies writable
 #[derive(Args, Debug)]
@@ -39,6 +39,10 @@ pub(super) struct Promote {
     #[arg(long)]
     force: bool,
 
+    /// Promote although share groups would receive finished records again
+    #[arg(long)]
+    allow_duplicates: bool,
+
     /// Make the old source a mirror of the new one; records that exist only there are saved to a topic
     #[arg(long)]
     reverse: bool,
@@ -59,7 +63,13 @@ pub(super) struct Promote {
 impl Promote {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let mut reports = Vec::new();
+        let mut problems = Vec::new();
         let mirrors = self.chosen().await?;
+        if !self.force && !self.cancel && !self.allow_duplicates {
+            for mirror in &mirrors {
+                check_repeats(mirror).await?;
+            }
+        }
         self.caution.announce(|| {
             Vec::from_iter(mirrors.iter().map(|mirror| self.consequence(mirror))).join("\n")
         })?;
@@ -79,13 +89,22 @@ impl Promote {
                 output.bytes(self.render(&mirror, &report).as_bytes())?;
             }
             reports.push(losses::to_json(&report));
+            problems.extend(report.problems_except_groups_ahead());
         }
 
         if self.json {
-            output.json(&reports.into())
-        } else {
-            Ok(())
+            output.json(&reports.into())?;
         }
+
+        // A forced promotion has accepted whatever could not be copied.
+        if !self.force && !problems.is_empty() {
+            output.flush()?;
+            return Err(Failure::new(format!(
+                "the target is promoted and accepts writes, but resolve these problems before you start the clients:{}",
+                listed(problems)
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the flows with copies to promote. The way back has to be named, so that a repeated command
@@ -193,4 +212,21 @@ impl Promote {
         }
         text + &losses::render(report, Tense::Past)
     }
+}
+
+/// Fails if a promotion is known to deliver finished records of share groups again.
+async fn check_repeats(mirror: &Mirror) -> Result<(), Failure> {
+    // The promotion retries a cluster that does not respond, and reports it.
+    let report = mirror.report().await.unwrap_or_default();
+    if report.unavoidable_repeats.is_empty() {
+        return Ok(());
+    }
+
+    let groups = report.unavoidable_repeats.iter();
+    Err(Failure::new(format!(
+        "{} is not promoted, because these share groups would receive finished records again; stop the producers and \
+         let the groups finish all their records, or add --allow-duplicates:{}",
+        mirror.flow(),
+        listed(groups.map(|(group, count)| format!("{group}: up to {count}")))
+    )))
 }
