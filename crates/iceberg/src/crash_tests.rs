@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_connect_api::Error;
@@ -19,11 +19,8 @@ use crate::table::stamp::Origin;
 use crate::table::writer::{Batch, Columns, Progress, Row, Span, Writer};
 use crate::tests::{create, rows};
 use crate::upkeep::Upkeep;
+use crate::waiter::fuse::Fuse;
 use crate::waiter::{Job, Waiter};
-
-/// Fails every step after a number of them, as if the process had died. By default it never does.
-#[derive(Clone, Default)]
-pub(crate) struct Fuse(Arc<Mutex<Option<u64>>>);
 
 /// A catalog whose commits are steps. One may fail before it happens, or after.
 struct FusedCatalog {
@@ -35,21 +32,6 @@ struct FusedCatalog {
 struct Change {
     id: i64,
     value: Option<i64>,
-}
-
-impl Fuse {
-    pub(crate) fn step(&self) -> Result<(), Error> {
-        if let Some(left) = &mut *self.0.lock().unwrap() {
-            *left = left
-                .checked_sub(1)
-                .ok_or_else(|| Error::new("the process has crashed"))?;
-        }
-        Ok(())
-    }
-
-    fn is_blown(&self) -> bool {
-        *self.0.lock().unwrap() == Some(0)
-    }
 }
 
 impl Catalog for FusedCatalog {
@@ -118,7 +100,8 @@ fn run(seed: u64, waiter: Waiter) -> u64 {
 
     let mut crashes = 0;
     while stored_offset(&table) < topic.len() {
-        let fuse = Fuse(Arc::new(Mutex::new(Some(random.below(50)))));
+        // A new writer first reads the table's files, so later ones need more steps to get anywhere.
+        let fuse = Fuse::after(random.below(40 + 5 * crashes));
         let mut doomed = table.clone();
         doomed.waiter.fuse = fuse.clone();
         doomed.catalog = Arc::new(FusedCatalog {

@@ -3,6 +3,9 @@
 //! Work on a table mixes long computations with requests. It runs as a [`Job`] on a thread of its own, and its
 //! requests run on the worker's runtime. A job whose task has ended fails at its next request.
 
+#[cfg(test)]
+pub(crate) mod fuse;
+
 use std::time::Duration;
 
 use klamm_connect_api::{Context, Error};
@@ -15,7 +18,7 @@ pub(crate) struct Waiter {
     runtime: Handle,
     owner: watch::Receiver<()>,
     #[cfg(test)]
-    pub(crate) fuse: crate::crash_tests::Fuse,
+    pub(crate) fuse: fuse::Fuse,
 }
 
 /// Dropping it cancels all waits.
