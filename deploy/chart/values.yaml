@@ -112,7 +112,7 @@ networkPolicy:
   clients: [{podSelector: {}}]
   # The console, Connect, the registry and the REST proxy.
   http: []
-  # The metrics.
+  # The metrics. With monitoring.podMonitor, this includes Connect's port.
   monitoring: []
 
 external:
@@ -133,6 +133,9 @@ monitoring:
   # These two need the Prometheus operator.
   podMonitor: false
   alerts: false
+  # A secret with the `username` and `password` with which Prometheus scrapes the Connect workers. The default is the
+  # user `api`. With connect.rights, the workers are scraped only if this names a user with DESCRIBE on the cluster.
+  connectSecretName: ""
   # A ConfigMap that Grafana's sidecar finds.
   dashboard: false
   labels: {}

@@ -12,6 +12,12 @@
 {{ if and $values.enabled $values.rights (include "klamm.hasLogin" (first .)) }}true{{ end }}
 {{- end }}
 
+{{/* Prints "true" if Prometheus scrapes the workers. With rights on connectors, it needs a user of its own. */}}
+{{- define "klamm.scrapesConnect" -}}
+{{- $lacksLogin := and (include "klamm.hasRights" (list . "connect")) (not .Values.monitoring.connectSecretName) -}}
+{{ if and .Values.monitoring.podMonitor .Values.connect.enabled (not $lacksLogin) }}true{{ end }}
+{{- end }}
+
 {{- define "klamm.registry.users" -}}
 {{ if include "klamm.hasApiUser" (list . "registry") }}api: @KLAMM_POD_API_PASSWORD@{{ end }}
 {{- end }}

@@ -34,6 +34,23 @@ spec:
           {{- end }}
           ports:
             - {name: http, containerPort: {{ $port }}}
+          # A server may open its port only after it has reached the brokers and read its topics. It has a day.
+          startupProbe:
+            tcpSocket: {port: http}
+            periodSeconds: 2
+            failureThreshold: 43200
+          # Any HTTP response counts: the paths may ask for a login, and a restart does not help if the brokers are down.
+          # A connection alone proves nothing, because the kernel accepts it for a frozen process too.
+          livenessProbe:
+            exec:
+              command:
+                - bash
+                - -c
+                - exec 3<>/dev/tcp/localhost/{{ $port }} && printf 'GET /liveness HTTP/1.0\r\n\r\n' >&3 && read -r -u 3
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+            terminationGracePeriodSeconds: 2
           # The paths may ask for a login.
           readinessProbe:
             tcpSocket: {port: http}

@@ -39,7 +39,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - from: {{- concat $own ($policy.monitoring | default list) | toYaml | nindent 8 }}
-      ports: [{port: 9404}]
+      ports: [{port: 9404}{{ if include "klamm.scrapesConnect" . }}, {port: 8083}{{ end }}]
     - from: {{- concat $own ($policy.clients | default list) | toYaml | nindent 8 }}
       ports: [{port: 8081}, {port: 8082}]
     - from: {{- concat $own ($policy.http | default list) | toYaml | nindent 8 }}

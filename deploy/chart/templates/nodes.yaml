@@ -53,11 +53,13 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 43200
           # /health does not depend on the other nodes, and passes as long as one disk is good.
+          # A frozen process ignores SIGTERM, so the pod's grace period would only make its clients wait longer.
           livenessProbe:
             httpGet: {path: /health, port: metrics}
-            periodSeconds: 20
-            timeoutSeconds: 15
-            failureThreshold: 6
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 5
+            terminationGracePeriodSeconds: 2
           # /in-sync fails until the node is back in its ISRs, which holds a rolling update and evictions back.
           readinessProbe:
             httpGet: {path: /in-sync, port: metrics}

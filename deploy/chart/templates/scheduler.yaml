@@ -43,6 +43,13 @@ spec:
             {{- end }}
           ports:
             - {name: metrics, containerPort: 9404}
+          startupProbe: {httpGet: {path: /health, port: metrics}, periodSeconds: 2, failureThreshold: 43200}
+          livenessProbe:
+            httpGet: {path: /health, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+            terminationGracePeriodSeconds: 2
           readinessProbe: {httpGet: {path: /ready, port: metrics}}
           {{- include "klamm.container" $which | nindent 10 }}
         {{- include "klamm.sidecars" $which | nindent 8 }}

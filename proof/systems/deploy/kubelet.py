@@ -184,17 +184,19 @@ class Pod:
         startup, liveness, readiness = (
             Probe(self, container.get(f"{it}Probe")) for it in ["startup", "liveness", "readiness"]
         )
+        grace = None
         while process.poll() is None and not self.is_deleted.wait(0.2):
             if not startup.has_passed and not startup.look().has_passed:
                 continue
             if liveness.look().has_failed:
+                grace = liveness.spec.get("terminationGracePeriodSeconds")
                 break
             if container is self.container and readiness.look().has_passed:
                 self.report(not readiness.has_failed)
         if process.poll() is None:
             self.report(False)
             process.terminate()
-            deadline = time.monotonic() + self.grace
+            deadline = time.monotonic() + (grace or self.grace)
             while process.poll() is None and time.monotonic() < deadline and self.grace:
                 time.sleep(0.1)
         return process.poll()
@@ -225,6 +227,10 @@ class Probe:
         return self
 
     def passes(self):
+        if "exec" in self.spec:
+            limit = ["timeout", self.spec["timeoutSeconds"]]
+            command = [*limit, *self.pod.engine.command, "exec", self.pod.name, *self.spec["exec"]["command"]]
+            return attempt(*command).returncode == 0
         action = self.spec.get("httpGet") or self.spec["tcpSocket"]
         place = (self.pod.address, self.pod.port(action["port"]))
         connection = http.client.HTTPConnection(*place, timeout=self.spec["timeoutSeconds"])

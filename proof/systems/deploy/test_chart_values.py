@@ -1,11 +1,13 @@
 """The chart's values, as Helm renders them without a cluster."""
 
 import json
+import signal
+import time
 
 import pytest
 import yaml
 from charts import RELEASED, parent_chart, released
-from programs import artifact, refusal, run
+from programs import artifact, attempt, refusal, run, until
 
 ON = {"enabled": True}
 PARTS = {"registry": ON, "connect": ON, "console": ON}
@@ -44,7 +46,10 @@ def test_released_values_keep_their_objects(render, tmp_path, version, release):
     for values in [defaults, {"replicas": 1}, everything]:
         values["clusterId"] = "5L6g3nShT-eMCtK--X86sw"
         old, new = render(values, chart, release), render(values, release=release)
-        assert old.keys() == new.keys()
+        # The only objects that a later chart adds are those for scraping Connect.
+        name = "klamm" if release == "klamm" else "shop-klamm"
+        added = {("PodMonitor", f"{name}-connect"), ("Secret", f"{name}-connect-monitor")}
+        assert old.keys() | (added if values is everything else set()) == new.keys()
         for (kind, name), before in old.items():
             after = new[kind, name]
             assert before["metadata"] == after["metadata"]
@@ -115,6 +120,76 @@ def test_the_network_policy_admits_each_peer_to_its_ports(render):
         for name, (peer,) in peers.items()
     }
     assert admitted == {"clients": {9092, 8081, 8082}, "http": {8080, 8081, 8082, 8083}, "monitoring": {9404}}
+
+
+def test_prometheus_scrapes_the_workers_with_a_login_that_they_accept(render):
+    def login(values, **monitoring):
+        """Returns the secrets and keys of the user's name and password, or None if the workers are not scraped."""
+        policy = ON | {"monitoring": [{"podSelector": {"matchLabels": {"role": "prometheus"}}}]}
+        objects = render(values | {"monitoring": {"podMonitor": True} | monitoring, "networkPolicy": policy})
+        monitor = objects.get(("PodMonitor", "shop-klamm-connect"))
+        admitted = objects["NetworkPolicy", "shop-klamm"]["spec"]["ingress"][0]["ports"]
+        assert ({"port": 8083} in admitted) == bool(monitor)
+        if not monitor:
+            return None
+
+        pod = objects["Deployment", "shop-klamm-connect"]["spec"]["template"]
+        [endpoint] = monitor["spec"]["podMetricsEndpoints"]
+        assert monitor["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+        assert {"name": endpoint["port"], "containerPort": 8083} in pod["spec"]["containers"][0]["ports"]
+        if secret := objects.get(("Secret", "shop-klamm-connect-monitor")):
+            assert secret["stringData"] == {"username": "api"}
+        references = endpoint.get("basicAuth", {})
+        return [f"{references[part]['name']}/{references[part]['key']}" for part in sorted(references, reverse=True)]
+
+    with_rights = SECURE | {"connect": ON | {"rights": True}}
+    assert login({}) is None
+    assert login({"connect": ON}) == []
+    assert login(SECURE | {"connect": ON}) == ["shop-klamm-connect-monitor/username", "users/api"]
+    assert login(with_rights) is None
+    assert login(with_rights, connectSecretName="scraper") == ["scraper/username", "scraper/password"]
+
+
+def test_each_container_with_a_port_has_a_liveness_probe_that_does_not_wait_for_a_frozen_process(render):
+    objects = render(SECURE | PARTS | LATER_PARTS | {"rest": ON, "separateControllers": ON})
+    pods = [found["spec"]["template"]["spec"] for found in objects.values() if "template" in found.get("spec", {})]
+    servers = [container for pod in pods for container in pod["containers"] if "ports" in container]
+    assert len(servers) == 7
+    for container in servers:
+        assert "startupProbe" in container and "tcpSocket" not in container["livenessProbe"]
+        assert container["livenessProbe"]["terminationGracePeriodSeconds"] == 2
+
+
+@pytest.mark.parametrize(
+    ("component", "command"),
+    [
+        ("registry", "klamm registry --set listeners=http://0.0.0.0:8081"),
+        ("rest", "klamm rest --set listeners=http://0.0.0.0:8082"),
+        ("connect", "klamm connect --set listeners=http://0.0.0.0:8083"),
+        ("console", "klamm console"),
+    ],
+)
+def test_an_applications_liveness_probe_fails_if_it_freezes_and_not_if_the_brokers_do(
+    render, terminal, component, command
+):
+    deployment = render({component: ON})["Deployment", f"shop-klamm-{component}"]
+    probe = deployment["spec"]["template"]["spec"]["containers"][0]["livenessProbe"]
+
+    def passes():
+        return attempt("timeout", probe["timeoutSeconds"], *probe["exec"]["command"]).returncode == 0
+
+    broker = terminal.serve("klamm start")
+    application = terminal.start(command)
+    until("a live application", passes)
+    broker.send(signal.SIGSTOP)
+    # After this time, the kubelet would have restarted a container whose probe depends on the brokers.
+    deadline = time.monotonic() + probe["periodSeconds"] * probe["failureThreshold"]
+    while time.monotonic() < deadline:
+        assert passes()
+        time.sleep(probe["periodSeconds"])
+
+    application.send(signal.SIGSTOP)
+    assert not passes()
 
 
 @pytest.mark.parametrize("rights", [False, True])
