@@ -28,7 +28,8 @@ class History:
 
         for statement in self.setup():
             self.run(statement)
-        for self.table in (self.plain, self.events):
+        for table in (self.plain, self.events):
+            self.table = table
             for statement in self.insert():
                 self.run(statement)
 

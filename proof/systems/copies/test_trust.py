@@ -1,15 +1,19 @@
 """A copy compares the tables in doubt, keeps its position in the target, and lets no table hold up another."""
 
+import re
+from pathlib import Path
+
 from capture.test_maintenance import Superuser
 from copies.readers import Sql, differences
 from copies.test_copy import CopyCase
-from harness.databases import MariaDbWithLog, Postgres18
+from harness.databases import MariaDbWithLog, MySql, Postgres18
 from harness.servers import Postgres
 from harness.waiting import becomes, until
 
 EVENTS = """CREATE TABLE events (id int, day int, v int, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
     CREATE TABLE day1 PARTITION OF events FOR VALUES IN (1); CREATE TABLE day2 PARTITION OF events FOR VALUES IN (2);
     INSERT INTO events SELECT n, 1 + (n > 10)::int, n FROM generate_series(1, 3000) n;"""
+GUIDE = Path(__file__).parents[3] / "docs/guides/connect/database-copy.md"
 OTHER = "CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1);"
 
 
@@ -61,6 +65,15 @@ class Comparisons(SqlCopyCase):
 
         default = "ALTER TABLE events ADD n int DEFAULT 5; ALTER TABLE events ALTER n DROP DEFAULT"
         self.assertEqual(self.writes_for("events", default), 2995 * "r")
+
+    def test_a_partition_that_was_filled_and_truncated_while_no_task_ran_loses_its_rows(self):
+        self.begin(Postgres(), Postgres(), EVENTS)
+        self.dev.kill()
+        self.source.sql("""CREATE TABLE day3 PARTITION OF events FOR VALUES IN (3);
+            INSERT INTO events VALUES (1, 3, 1); TRUNCATE day3""")
+        self.dev.start()
+        until(lambda: self.operations("events").endswith("cd"))
+        self.settles()
 
     def test_a_large_value_whose_column_is_renamed_before_it_is_looked_up_arrives(self):
         self.begin(
@@ -281,3 +294,24 @@ class Types(SqlCopyCase):
         types = "SELECT column_type FROM information_schema.columns WHERE table_name = 't' ORDER BY ordinal_position"
         self.assertEqual(self.target.sql(types), self.source.sql(types))
         self.assertIn("2 rows equal", self.copy.run("verify"))
+
+    def assert_maps_as_the_guide_says(self, heading, source, target, query):
+        rows = GUIDE.read_text().split(f"| {heading} |")[1].split("\n\n")[0].splitlines()[2:]
+        cells = [[re.findall("`(.*?)`", cell) for cell in row.split("|")[1:3]] for row in rows]
+        pairs = [(name, mapped[0]) for names, mapped in cells for name in names]
+        self.assertGreater(len(pairs), 20)
+
+        columns = ", ".join(f"c{number} {name}" for number, (name, _) in enumerate(pairs))
+        self.begin(source, target, f"CREATE TABLE t (id int PRIMARY KEY, {columns})")
+        found = [mapped for _, mapped in Sql(target.url).query(query)][1:]
+        self.assertEqual(list(zip([name for name, _ in pairs], found, strict=True)), pairs)
+
+    def test_postgres_types_become_those_of_the_guide_in_mysql(self):
+        query = """SELECT ordinal_position, CAST(column_type AS CHAR) FROM information_schema.columns
+            WHERE table_name = 't' AND table_schema = database() ORDER BY 1"""
+        self.assert_maps_as_the_guide_says("PostgreSQL source", Postgres(), MySql(), query)
+
+    def test_mysql_types_become_those_of_the_guide_in_postgres(self):
+        query = """SELECT attnum, replace(replace(format_type(atttypid, atttypmod), ' without time zone', ''),
+            ' with time zone', 'tz') FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum > 0 ORDER BY 1"""
+        self.assert_maps_as_the_guide_says("MySQL or MariaDB source", MySql(), Postgres(), query)

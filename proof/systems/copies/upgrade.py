@@ -1,5 +1,8 @@
 """A copy that release 0.3.0 has created continues with this code. KLAMM_EARLIER names that release's binary."""
 
+# These are tests. The file lacks their prefix because the other tests of the package need no earlier binary.
+# mypy: allow-untyped-defs, allow-untyped-calls
+
 import os
 
 from copies.test_trust import SqlCopyCase

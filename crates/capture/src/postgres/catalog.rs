@@ -212,16 +212,6 @@ pub(super) async fn estimate(
     Ok(())
 }
 
-/// Returns the ids of the partitions that hold a table's rows. It is empty for a table that is not partitioned.
-pub(super) async fn partitions(connection: &mut Connection, id: u32) -> Result<Vec<u32>, Error> {
-    let query = format!("SELECT relid::oid FROM pg_partition_tree({id}::oid) WHERE isleaf");
-    let rows = connection.query(&query).await?;
-    let ids = rows
-        .iter()
-        .map(|row| row.text(0).parse().map_err(malformed));
-    ids.collect()
-}
-
 /// Returns the open transactions that have written to a table or to a partition of it.
 pub(super) async fn writers(connection: &mut Connection, id: u32) -> Result<Vec<String>, Error> {
     let query = format!(

@@ -106,7 +106,7 @@ impl<'c> Changes<'c> {
             } => {
                 // Before a partition's first change, the stream describes its table and then the partition.
                 if let Some(partition) = self.last_defined.take().filter(|id| *id != table) {
-                    self.note_partition(table, partition)?;
+                    self.note_partition(table, partition, lsn)?;
                 }
                 if self.needs_preparation(table, new.as_ref()) {
                     Box::pin(self.prepare(table, new.as_ref())).await?;
@@ -278,9 +278,15 @@ impl<'c> Changes<'c> {
     }
 
     /// Tells a copy that its topic has rows of this partition. That is stored before the change.
-    fn note_partition(&mut self, table: u32, partition: u32) -> Result<(), Error> {
+    fn note_partition(&mut self, table: u32, partition: u32, lsn: i64) -> Result<(), Error> {
         let is_copy = self.capture.common.coverage.is_copy();
-        if is_copy && self.shared.lock().rewrites.note_partition(table, partition) {
+        if is_copy
+            && self
+                .shared
+                .lock()
+                .rewrites
+                .note_partition(table, partition, lsn)
+        {
             self.store_news()?;
         }
         Ok(())

@@ -25,6 +25,7 @@ use super::connection::Connection;
 use super::hidden;
 use super::lookup::Lookup;
 use super::pgoutput::{Column, Row, malformed};
+use super::rewrites;
 use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
@@ -497,9 +498,8 @@ impl<'c> Reading<'c> {
         // The query's locks keep the columns and the partitions as they were read.
         check_hidden(connection, capture, shared, job, id).await?;
         if capture.common.coverage.is_copy() && !job.is_description() {
-            for partition in catalog::partitions(connection, id).await? {
-                shared.lock().rewrites.note_partition(id, partition);
-            }
+            let partitions = rewrites::partitions(connection, &[id]).await?;
+            shared.lock().rewrites.note_read(&partitions);
         }
 
         // The end of the log is asked for after the rows, so it is beyond every commit that they show.

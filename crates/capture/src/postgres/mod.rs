@@ -130,6 +130,13 @@ async fn prepare(
             outbox,
         )
         .await?;
+
+        // The snapshot's locks still keep each partition that it has read in its table.
+        if capture.common.coverage.is_copy() {
+            let tables = Vec::from_iter(start.identity.tables.values().copied());
+            let partitions = rewrites::partitions(&mut connection, &tables).await?;
+            start.rewrites.note_read(&partitions);
+        }
     }
 
     connection.query("COMMIT").await?;

@@ -219,9 +219,7 @@ impl GapLedger {
     /// Has a copy read the table again, also if it has no gap.
     fn note_failed_sweep(&mut self, table: String, problem: &str) {
         let reason = format!("its lost rows could not be deleted: {problem:.400}");
-        self.work
-            .changed
-            .insert(table.clone(), std::time::Instant::now());
+        self.work.changed.insert(table.clone(), Instant::now());
         self.work.failures.insert(table, reason);
     }
 

@@ -477,6 +477,7 @@ impl GapLedger {
         let has_gap = gaps.any(|gap| !gap.is_lasting && gap.table == table);
         let needs_resend = self.needs_resend(table);
         let is_swept = self.is_swept(table);
+        let is_marked = self.closing.contains_key(table);
 
         let work = &mut self.work;
         let known = work.tables.get_mut(table)?;
@@ -490,7 +491,8 @@ impl GapLedger {
         if work.jobs.contains(table) && !had_job {
             known.begin_snapshot();
         }
-        if is_busy {
+        // The time that a job spends in the queue is no load on the database.
+        if is_busy && is_marked {
             known.busy.get_or_insert(now..now).end = now;
         }
 

@@ -128,6 +128,7 @@ fn is_kept(old: Option<&Column>, new: &Column) -> bool {
 mod tests {
     use serde_json::{Value, json};
 
+    use super::super::Rewrites;
     use super::*;
 
     /// Returns a catalog with the table 1. A column is its name, its type and whether it has a missing value. A file
@@ -154,6 +155,21 @@ mod tests {
             .partitions
             .insert(8, ("public".to_owned(), "empty".to_owned()));
         storage
+    }
+
+    #[test]
+    fn a_change_from_before_the_first_check_of_its_partition_is_unseen() {
+        let old = storage(&[], &[(7, 70, 5)]);
+        let mut known = storage(&[], &[(7, 70, 5), (8, 80, 6)]);
+        known.date_partitions(&old, 100);
+        let mut rewrites = Rewrites {
+            known,
+            is_unstored: false,
+        };
+
+        assert!(!rewrites.note_partition(1, 7, 99));
+        assert!(!rewrites.note_partition(1, 8, 100));
+        assert!(rewrites.note_partition(1, 8, 99));
     }
 
     #[test]

@@ -25,7 +25,7 @@ use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::{Error, SourceRecord, SourceTaskContext};
 use serde::{Deserialize, Serialize};
 
-use super::catalog;
+use super::catalog::{self, LOG_END};
 use super::connection::Connection;
 use super::identity::Publication;
 use super::pgoutput::malformed;
@@ -58,6 +58,9 @@ pub(super) struct Storage {
     /// The names of a copy's partitions, by id. They are not stored either.
     #[serde(skip)]
     partitions: BTreeMap<u32, Name>,
+    /// The end of the log when this was read. The check takes it.
+    #[serde(skip)]
+    read_lsn: i64,
 }
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -105,6 +108,9 @@ struct File {
     /// the offsets of 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     attachment: Option<u64>,
+    /// For a copy, the end of the log when a check first saw the partition. That check has missed earlier changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    seen_lsn: Option<i64>,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -179,7 +185,9 @@ pub(super) async fn read(
          WHERE relkind = 'c' AND attnum > 0
          UNION ALL
          SELECT 'partition', 0::oid, c.oid, json_build_array(nspname, relname)
-         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE {is_copy} AND relispartition AND relkind = 'r'"
+         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE {is_copy} AND relispartition AND relkind = 'r'
+         UNION ALL
+         SELECT 'end', 0::oid, 0::oid, to_json({LOG_END})"
     );
 
     let mut storage = Storage::default();
@@ -210,6 +218,7 @@ pub(super) async fn read(
                 let name = serde_json::from_str(json).map_err(malformed)?;
                 storage.partitions.insert(id, name);
             }
+            "end" => storage.read_lsn = json.parse().map_err(malformed)?,
             "holder" => {
                 // Here `table` is the id of a type that is made of the type `id`.
                 storage.holders.entry(id).or_default().insert(table);
@@ -222,6 +231,25 @@ pub(super) async fn read(
         }
     }
     Ok(storage)
+}
+
+/// Returns the partitions that these tables have now, each after its table. Unlike a query of the catalog, it sees
+/// beyond the snapshot of the open transaction, as a query of the tables does.
+pub(super) async fn partitions(
+    connection: &mut Connection,
+    tables: &[u32],
+) -> Result<Vec<(u32, u32)>, Error> {
+    let ids = Vec::from_iter(tables.iter().map(u32::to_string)).join(",");
+    let query = format!(
+        "SELECT id, relid::oid FROM unnest('{{{ids}}}'::oid[]) id, pg_partition_tree(id) WHERE isleaf AND relid <> id"
+    );
+
+    let mut found = Vec::new();
+    for row in connection.query(&query).await? {
+        let table = row.text(0).parse().map_err(malformed)?;
+        found.push((table, row.text(1).parse().map_err(malformed)?));
+    }
+    Ok(found)
 }
 
 /// Returns those of the tables that have no rows. One that cannot be read at once is left out.
@@ -245,6 +273,24 @@ pub(super) async fn empty_among(connection: &mut Connection, tables: Vec<Name>) 
 }
 
 impl Storage {
+    /// Notes when each partition was first seen: as `old` says, or else at `read_lsn`.
+    fn date_partitions(&mut self, old: &Self, read_lsn: i64) {
+        for (id, table) in &mut self.tables {
+            let partitions = table
+                .files
+                .iter_mut()
+                .filter(|(_, file)| file.is_of_partition);
+            for (partition, file) in partitions {
+                let earlier = old.file(*id, *partition);
+                file.seen_lsn = earlier.map_or(Some(read_lsn), |earlier| earlier.seen_lsn);
+            }
+        }
+    }
+
+    fn file(&self, table: u32, partition: u32) -> Option<&File> {
+        self.tables.get(&table)?.files.get(&partition)
+    }
+
     /// Returns the types whose values are written differently since `old`, and all that are made of them.
     fn types_with_other_texts(&self, old: &Self) -> BTreeSet<u32> {
         let mut due = Vec::new();
@@ -287,10 +333,18 @@ impl Rewrites {
         })
     }
 
-    /// Notes that a copy sends rows of a table's partition. Returns whether no check has seen that partition yet.
-    pub(super) fn note_partition(&mut self, table: u32, partition: u32) -> bool {
-        let known = self.known.tables.get(&table);
-        let is_seen = known.is_some_and(|known| known.files.contains_key(&partition));
+    /// Notes that a copy's snapshot may send rows of these [`partitions`].
+    pub(super) fn note_read(&mut self, partitions: &[(u32, u32)]) {
+        for &(table, partition) in partitions {
+            self.note_partition(table, partition, i64::MAX);
+        }
+    }
+
+    /// Notes that a copy sends rows that a table's partition had at `lsn`. Returns whether no check had seen that
+    /// partition by then, so that it may have lost them unnoticed.
+    pub(super) fn note_partition(&mut self, table: u32, partition: u32, lsn: i64) -> bool {
+        let file = self.known.file(table, partition);
+        let is_seen = file.is_some_and(|file| file.seen_lsn.is_none_or(|seen_lsn| seen_lsn <= lsn));
         let is_new = !is_seen && self.known.unseen.insert((table, partition));
         self.is_unstored |= is_new;
         is_new
@@ -346,6 +400,10 @@ impl Rewrites {
     ) {
         // A partition that was noted meanwhile may be newer than `now`, so the next check judges it.
         now.unseen = &self.known.unseen - unseen;
+        let read_lsn = std::mem::take(&mut now.read_lsn);
+        if capture.common.coverage.is_copy() {
+            now.date_partitions(&self.known, read_lsn);
+        }
         if now == self.known {
             return;
         }
