@@ -38,6 +38,15 @@ operations/doctor-and-migration() {
   KLAMM=$klamm step python3 -m harness operating
 }
 
+# Each alert is quiet, and then fires for its real cause in a real Prometheus. Needs root.
+operations/alerts() {
+  debian prometheus postgresql curl e2fsprogs faketime iproute2 openssl procps
+  conda_for minio:minio-server
+  system_python
+  build_klamm
+  KLAMM=$klamm step python3 -m harness alerts
+}
+
 # The planner's properties, and a cluster that grows and shrinks under load.
 operations/balancing() {
   debian kcat procps
