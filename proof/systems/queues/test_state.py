@@ -121,6 +121,17 @@ class State(Case):
             consumer.commit_sync()
         self.assertIn(f"workers ({len(jobs) - 1})", self.sh(f"klamm migrate check --from {old}", None))
 
+        # Each tool stops before it would repeat those jobs, also in a plan or a dry run.
+        self.sh("klamm backup --to backup --once", None)
+        self.assertIn("--allow-duplicates", self.sh(f"klamm restore --from backup -b {new}", 1))
+        self.sh(f"klamm restore --from backup -b {new} --allow-duplicates")
+        self.sh(f"klamm migrate --from {old} --to {new} --execute --once")
+        clusters = {"clusters": "old, new", "old.bootstrap.servers": old, "new.bootstrap.servers": new}
+        self.file("mm2", clusters | {"old->new.enabled": "true"})
+        for switch in [f"migrate finish --from {old} --to {new}", "mirror promote"]:
+            self.assertIn("--allow-duplicates", self.sh(f"klamm {switch}", 1))
+            self.sh(f"klamm {switch} --dry-run --allow-duplicates")
+
         self.finish([FINISHED[0], *FINISHED[len(jobs) : 100]])
         self.sh(f"klamm migrate --from {old} --to {new} --execute --once")
         self.sh(f"klamm migrate finish --from {old} --to {new}")
