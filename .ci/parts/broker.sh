@@ -104,6 +104,24 @@ broker/degraded-nodes() {
   KLAMM=$optimised step python3 -m sick.sick_nodes "$jars"
 }
 
+# systemd's watchdog and the chart's liveness probe end a frozen node, and no other. Needs root.
+broker/watchdog-and-probes() {
+  debian iproute2 e2fsprogs procps
+  system_python
+  build_klamm
+  KLAMM=$klamm step python3 -m harness sick.test_supervisors
+}
+
+# The pauses of Java, librdkafka and franz-go at a frozen broker, with their default timeouts and with the manual's.
+broker/client-timeouts() {
+  debian procps
+  debian_for javac:default-jdk-headless mvn:maven
+  conda_for go:go
+  system_python
+  build_klamm
+  KLAMM=$klamm step python3 -m harness timeouts
+}
+
 # The same faults in Klamm and in Apache Kafka.
 broker/degraded-vs-kafka() {
   debian iproute2 iptables e2fsprogs
