@@ -15,6 +15,7 @@ import yaml
 from charts import PASSWORDS, certify, http, secure
 from containers import GATEWAY
 from control_plane import ZONES
+from kubelet import Probe
 from load import Load, read, round_trip
 from programs import artifact, refusal, run, until
 
@@ -82,6 +83,19 @@ def test_a_secure_cluster_is_updated_repaired_and_scaled_under_load(cluster):
         until("an empty broker", lambda: "has no replicas" in cluster.klamm("broker", "decommission", 3))
         cluster.apply(replicas=3, decommissioned=[3])
         leaving.result()
+
+
+def test_the_applications_pass_their_liveness_probes_without_a_login(cluster):
+    secure(cluster)
+    on = {"enabled": True}
+    cluster.apply(replicas=1, registry=on, connect=on, rest=on, console=on)
+
+    def applications():
+        return [pod for pod in cluster.kubelet.pods.values() if pod.is_ready and not pod.is_node]
+
+    until("four ready applications", lambda: len(applications()) == 4)
+    for pod in applications():
+        assert Probe(pod, pod.container["livenessProbe"]).passes(), pod.name
 
 
 def test_one_node_grows_to_three_and_outlives_its_release(cluster):
