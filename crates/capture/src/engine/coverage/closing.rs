@@ -267,7 +267,7 @@ fn subject(table: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use klamm_connect_api::SourceRecord;
 
     use super::super::tests::start;
@@ -284,7 +284,7 @@ mod tests {
         }
     }
 
-    fn output() -> Output<'static> {
+    pub(in crate::engine::coverage) fn output() -> Output<'static> {
         Output {
             topic: "p.d.t".to_owned(),
             prefix: "p",

@@ -616,6 +616,7 @@ mod tests {
     use klamm_columns::copy::Definition;
     use klamm_connect_api::data::Schema;
 
+    use super::super::closing::tests::output;
     use super::super::tests::start;
     use super::*;
 
@@ -773,13 +774,17 @@ mod tests {
         coverage.note_keyless_change("d.t");
         let mut backlog = Backlog::default();
         backlog.add_planned(coverage.plan(&backlog, at(0)));
-        for second in [1, 11] {
+        // The time in the queue does not count.
+        assert!(coverage.plan(&backlog, at(1)).is_empty());
+        let job = Job::whole(("d".to_owned(), "t".to_owned()), Method::Compare);
+        assert!(coverage.begin_closing(&job, output()));
+        for second in [5, 15] {
             assert!(coverage.plan(&backlog, at(second)).is_empty());
         }
 
         coverage.note_keyless_change("d.t");
-        assert!(read(&coverage, at(30)).is_empty());
-        assert_eq!(read(&coverage, at(31)), ["t"]);
+        assert!(read(&coverage, at(34)).is_empty());
+        assert_eq!(read(&coverage, at(35)), ["t"]);
     }
 
     #[tokio::test]
