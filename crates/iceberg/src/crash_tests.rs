@@ -3,6 +3,11 @@
 //!
 //! A step is a request to the store, or either side of a commit to the catalog. `SEEDS=0..300` chooses the seeds.
 
+#![allow(
+    clippy::print_stdout,
+    reason = "a long run reports how many crashes it covered"
+)]
+
 use std::collections::BTreeMap;
 use std::env;
 use std::sync::Arc;

@@ -3,6 +3,11 @@
 //!
 //! The clusters are embedded, and the tools are the real commands. `SEEDS=0..300` chooses the seeds of each test.
 
+#![allow(
+    clippy::print_stdout,
+    reason = "a failure must show its seed and where the command was killed"
+)]
+
 mod facts;
 mod site;
 mod tools;
