@@ -35,6 +35,6 @@ class FrozenBroker(unittest.TestCase):
         self.assert_tuned_clients_recover_first(Role(is_coordinator=True))
 
     def test_a_frozen_leader_that_is_also_the_coordinator_and_the_active_controller(self):
-        # As the manual shows, franz-go's defaults are about as fast here, so its tuned client only has to recover.
+        # As the manual shows, franz-go's defaults can be faster here, so its tuned client only has to recover.
         role = Role(is_leader=True, is_coordinator=True, is_controller=True)
         self.assert_tuned_clients_recover_first(role, ["Java", "librdkafka"])
