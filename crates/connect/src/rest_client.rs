@@ -1,5 +1,7 @@
 //! A client of the REST API, for the command line and for other workers.
 
+use std::time::Duration;
+
 use klamm_net::SecuritySettings;
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url};
 use serde_json::Value;
@@ -16,6 +18,8 @@ pub(crate) const JSON: &str = "application/json";
 pub(crate) const CANNOT_COMPLETE: &str = "Cannot complete request";
 /// The start of the 500 with which Kafka's workers answer before a rebalance.
 const REBALANCE_EXPECTED: &str = "Request cannot be completed because a rebalance";
+
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls the REST API of a Klamm or Kafka Connect worker.
 #[derive(Clone)]
@@ -63,6 +67,16 @@ impl RestClient {
     ) -> Result<Value, Error> {
         self.send(self.request(method.parse().context(method)?, path, query, body))
             .await
+    }
+
+    /// Returns why the worker does not respond. A rejected login shows that it is running.
+    pub async fn outage(&self) -> Option<String> {
+        let request = self
+            .request(Method::GET, &[], "", None)
+            .timeout(OUTAGE_TIMEOUT);
+        let error = request.send().await.err()?.without_url();
+        let worker = self.url.origin().ascii_serialization();
+        Some(format!("{worker}: {error}"))
     }
 
     pub(crate) fn over(http: Client, url: &str) -> Result<Self, Error> {

@@ -62,6 +62,11 @@ pub enum Risk {
         "the source may have keys in several partitions, and their order could not be verified"
     )]
     UnverifiedOrder,
+    /// The compacted target has its keys in other partitions than the copy would use.
+    #[error(
+        "the target has its keys in other partitions than the copy would use, so old values and deleted keys would stay"
+    )]
+    SplitKeys,
     /// A filter leaves this many keys of a compacted topic with an outdated value.
     #[error("the copy has an old value for {}, whose latest value does not pass the filter", keys(*.0))]
     StaleValues(u64),
@@ -71,7 +76,9 @@ impl Risk {
     pub(crate) fn is_accepted(&self, options: &Options) -> bool {
         match self {
             Self::DataLoss(_) => options.allows_data_loss,
-            Self::UnorderedKeys { .. } | Self::UnverifiedOrder => options.allows_reordering,
+            Self::UnorderedKeys { .. } | Self::UnverifiedOrder | Self::SplitKeys => {
+                options.allows_reordering
+            }
             Self::StaleValues(_) => options.allows_stale_values,
         }
     }
@@ -79,7 +86,9 @@ impl Risk {
     pub(crate) fn flag(&self) -> &'static str {
         match self {
             Self::DataLoss(_) => "--allow-data-loss",
-            Self::UnorderedKeys { .. } | Self::UnverifiedOrder => "--allow-reordering",
+            Self::UnorderedKeys { .. } | Self::UnverifiedOrder | Self::SplitKeys => {
+                "--allow-reordering"
+            }
             Self::StaleValues(_) => "--allow-stale-values",
         }
     }

@@ -8,6 +8,7 @@
 //! - The records of a key keep their order. Only timestamps order those in different partitions.
 //! - A copy is no transaction. One that fails reports how many records the target has acknowledged.
 
+mod admission;
 mod copied_keys;
 mod error;
 mod identity;

@@ -1,8 +1,11 @@
 //! The steps of a copy: the plan, its check, and its execution.
 
-use klamm_client::{AutoOffsetReset, Consumer, ConsumerConfig, IsolationLevel, ProducerConfig};
+use klamm_client::{
+    AutoOffsetReset, Compression, Consumer, ConsumerConfig, IsolationLevel, ProducerConfig,
+};
 use klamm_reader::{Partitioner, Placement, Ranges};
 
+use crate::admission::Admission;
 use crate::error::Context;
 use crate::identity::{self, Identity};
 use crate::pass::{Order, Pass};
@@ -114,10 +117,13 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
         progress: Progress<'_>,
     ) -> Result<Option<Counts>, Error> {
         // These cost nothing, so they are reported before a long pass.
-        self.judge(
-            self.target
-                .risks(&self.destination.topic, self.sample.oldest_ms),
-        )?;
+        let mut risks = self
+            .target
+            .risks(&self.destination.topic, self.sample.oldest_ms);
+        if self.splits_targets_keys() {
+            risks.push(Risk::SplitKeys);
+        }
+        self.judge(risks)?;
 
         let identities = [Identity::of(self.source).await?];
         tokio::select! {
@@ -186,7 +192,17 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
             }
         }
 
-        if needs_counts || order == Order::Timestamp || self.follows_keys() {
+        // The latest record of a key may be in a partition that is not copied.
+        let is_partial = self.ranges.len() < self.target.source_partition_count as usize;
+        if is_partial
+            && self.target.may_source_be_compacted()
+            && self.placement(progress).await?.partitioner().is_none()
+        {
+            self.judge(vec![Risk::UnverifiedOrder])?;
+        }
+
+        let has_limits = self.admission().has_limits();
+        if needs_counts || has_limits || order == Order::Timestamp || self.follows_keys() {
             let transfer = self.read(order, /* route */ None, progress).await?;
             self.judge(transfer.risks())?;
             self.rehearsed = Some(transfer.counts);
@@ -223,7 +239,11 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
         mut route: Option<&mut Route>,
         progress: Progress<'_>,
     ) -> Result<Transfer, Error> {
-        let mut transfer = Transfer::new(self.follows_keys(), order == Order::Timestamp);
+        let mut transfer = Transfer::new(
+            self.follows_keys(),
+            order == Order::Timestamp,
+            self.admission(),
+        );
         let mut pass = Pass::begin(
             &mut self.consumer,
             &self.ranges,
@@ -231,7 +251,7 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
             self.filter.as_deref_mut(),
         )?;
         while let Some(entry) = pass.next().await? {
-            if transfer.admits(&entry)
+            if transfer.admits(&entry)?
                 && let Some(route) = &mut route
             {
                 let record = &entry.record;
@@ -299,7 +319,10 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
                 "the source's keys do not follow the default partitioning, for example because partitions were \
                  added. The copy \
                  has them in the same partitions; --partitioner {} merges each key into one, by timestamp",
-                self.partitioner()
+                self.sample
+                    .placement
+                    .partitioner()
+                    .map_or("murmur2 or crc32".to_owned(), |found| found.to_string())
             ));
         }
         if self.keeps_partitions() && route.has_placed_keys {
@@ -331,8 +354,8 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
 
     /// A source with one partition, for example, does not show how its producers place keys.
     fn note_guessed_partitioner(&self) {
-        let is_guessed =
-            self.options.partitioner.is_none() && !self.sample.placement.proves(self.partitioner());
+        let is_guessed = self.required_partitioner().is_none()
+            && !self.sample.placement.proves(self.partitioner());
         if is_guessed && self.sample.has_keys && self.target.partition_count > 1 {
             (self.notify)(
                 "the source's partitioner could not be detected, so keys are partitioned as by the Java client; \
@@ -343,15 +366,40 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
 
     fn partitioner(&self) -> Partitioner {
         let detected = self.sample.placement.partitioner();
-        self.options
-            .partitioner
+        self.required_partitioner()
             .or(detected)
             .unwrap_or(Partitioner::Murmur2)
     }
 
     fn keeps_partitions(&self) -> bool {
-        self.options.partitioner.is_none()
+        self.required_partitioner().is_none()
             && self.target.partition_count == self.target.source_partition_count
+    }
+
+    /// Returns the user's choice, or else the one that has placed the keys which the target has already.
+    fn required_partitioner(&self) -> Option<Partitioner> {
+        let of_target = self.target.placement.as_ref().and_then(|placement| {
+            placement
+                .partitioner()
+                .filter(|found| placement.proves(*found))
+        });
+        self.options.partitioner.or(of_target)
+    }
+
+    /// A target that no partitioner explains is taken for an earlier copy, as long as records keep their partitions.
+    fn splits_targets_keys(&self) -> bool {
+        let (Some(placement), true) = (&self.target.placement, self.sample.has_keys) else {
+            return false;
+        };
+        match placement.partitioner() {
+            Some(found) => placement.proves(found) && found != self.partitioner(),
+            None => !self.keeps_partitions(),
+        }
+    }
+
+    fn admission(&self) -> Admission {
+        self.target
+            .admission(self.sample.compression != Compression::None)
     }
 
     /// Whether the tombstones of copied keys are copied too. They have no fields to pass a filter with, so the copy of

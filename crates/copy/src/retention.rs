@@ -12,7 +12,7 @@ pub(crate) const RETENTION_SETTINGS: [&str; 3] =
 pub(crate) struct Retention {
     pub(crate) is_compacted: bool,
     age_ms: i64,
-    bytes: i64,
+    pub(crate) bytes: i64,
 }
 
 impl Retention {

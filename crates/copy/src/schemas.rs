@@ -5,6 +5,7 @@
 //! belongs to a subject of the topic, or the data decodes with it.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::slice::from_ref;
 
 use klamm_operations::definitions::registry::{self, COMPATIBILITY, MODE};
 use klamm_operations::definitions::{Settings, is_same_schema};
@@ -20,6 +21,13 @@ use crate::{Error, Side};
 /// Confluent's codes for an unknown subject, and for a schema that breaks its subject's compatibility level.
 const NO_SUBJECT: u32 = 40401;
 const INCOMPATIBLE: [u32; 2] = [409, 40901];
+/// A registry merges these settings into each schema that is registered or looked up, so they are carried last.
+const MERGED_SETTINGS: [&str; 4] = [
+    "defaultMetadata",
+    "overrideMetadata",
+    "defaultRuleSet",
+    "overrideRuleSet",
+];
 /// A `part` is an index into this array, and into all other pairs for keys and values.
 const PARTS: [&str; 2] = ["key", "value"];
 
@@ -254,26 +262,67 @@ impl Carrier {
         };
         let target = self.renamed(&subject);
         if let Some(numbers) = if_found(self.to.versions(&target).await)? {
-            let is_begun = is_topic_new
-                && numbers.len() < versions.len()
-                && begins_like(&versions_of(&self.to, &target).await?, &versions);
-            if !is_begun {
+            let existing = match versions_of(&self.to, &target).await {
+                Err(RegistryError::Refused { .. }) if !is_topic_new => return Ok(()),
+                existing => existing?,
+            };
+            self.match_versions(part, &existing);
+            if !(is_topic_new
+                && numbers.len() <= versions.len()
+                && begins_like(&existing, &versions))
+            {
                 return Ok(());
             }
-            self.new_subjects.insert(target.clone());
+            if numbers.len() < versions.len() {
+                self.new_subjects.insert(target.clone());
+            }
         } else {
-            self.carry_settings(&subject, &target).await?;
+            self.carry_settings(&subject, &target, |name| !MERGED_SETTINGS.contains(&name))
+                .await?;
         }
 
         for version in versions {
-            self.register(&target, version, false).await?;
+            let registered = self.register(&target, version.clone(), false).await?;
+            self.note_version(part, &version, &registered);
         }
-        self.filled_subjects.insert(target);
+        self.carry_settings(&subject, &target, |name| MERGED_SETTINGS.contains(&name))
+            .await?;
+        if self.new_subjects.contains(&target) {
+            self.filled_subjects.insert(target);
+        }
         Ok(())
     }
 
-    /// Gives a new subject the source's config. A mode is not carried, since it would reject the schemas.
-    async fn carry_settings(&self, subject: &str, target: &str) -> Result<(), RegistryError> {
+    /// Finds the source's versions among the target's. A look-up would miss them under the [`MERGED_SETTINGS`], and
+    /// registering one again would make it the latest.
+    fn match_versions(&mut self, part: usize, existing: &[Registered]) {
+        for version in self.own_versions[part].clone() {
+            let is_same = |other: &&Registered| begins_like(from_ref(*other), from_ref(&version));
+            // The same reference can mean another schema in the target's registry.
+            if version.schema.references.is_empty()
+                && let Some(same) = existing.iter().find(is_same)
+            {
+                self.note_version(part, &version, same);
+            }
+        }
+    }
+
+    fn note_version(&mut self, part: usize, source: &Registered, target: &Registered) {
+        self.ids
+            .insert((part, SchemaId::Id(source.id)), SchemaId::Id(target.id));
+        self.ids.insert(
+            (part, SchemaId::Guid(source.guid)),
+            SchemaId::Guid(target.guid),
+        );
+    }
+
+    /// Gives a new subject some of the source's config. A mode is not carried, since it would reject the schemas.
+    async fn carry_settings(
+        &self,
+        subject: &str,
+        target: &str,
+        is_due: fn(&str) -> bool,
+    ) -> Result<(), RegistryError> {
         let mut settings = match registry::settings(&self.from, subject).await {
             // Reading records and their schemas does not require the permission to see settings.
             Err(RegistryError::Refused {
@@ -282,7 +331,7 @@ impl Carrier {
             }) => return Ok(()),
             settings => settings?,
         };
-        settings.remove(MODE);
+        settings.retain(|name, _| name != MODE && is_due(name));
         registry::replace_settings(&self.to, target, &Settings::new(), &settings).await
     }
 

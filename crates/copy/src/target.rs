@@ -10,8 +10,9 @@ use klamm_config::setting::Scope;
 use klamm_operations::definitions::Settings;
 use klamm_operations::time::{now_ms, shown_duration};
 use klamm_operations::{shown, units};
-use klamm_reader::Boundary;
+use klamm_reader::{Boundary, Placement};
 
+use crate::admission::Admission;
 use crate::retention::{RETENTION_SETTINGS, Retention};
 use crate::side::only;
 use crate::{Error, Risk, Side, TargetOptions};
@@ -54,6 +55,8 @@ pub(crate) struct Target {
     settings: Settings,
     /// A sentence for each of the source's retention settings that the target's cluster rejects.
     rejected_retention: Vec<String>,
+    /// Where an existing compacted topic has its keys. A copied key in another partition would not replace them.
+    pub(crate) placement: Option<Placement>,
 }
 
 impl Target {
@@ -75,6 +78,7 @@ impl Target {
             source_settings: Settings::new(),
             settings: Settings::new(),
             rejected_retention: Vec::new(),
+            placement: None,
         };
 
         match destination.describe().await? {
@@ -95,6 +99,15 @@ impl Target {
 
     pub(crate) fn is_new(&self) -> bool {
         self.new_topic.is_some()
+    }
+
+    pub(crate) fn admission(&self, is_compressed: bool) -> Admission {
+        Admission::new(
+            &self.source_settings,
+            &self.settings,
+            self.partition_count,
+            is_compressed,
+        )
     }
 
     /// Whether the source is compacted. That is assumed if the user may not see its settings.
@@ -199,6 +212,15 @@ impl Target {
         // A user who may only read and write gets the copy without this comparison.
         self.source_settings = values(&source.settings().await?.unwrap_or_default());
         self.settings = values(&destination.settings().await?.unwrap_or_default());
+        let is_compacted = Retention::of(&self.settings).is_some_and(|own| own.is_compacted);
+        if is_compacted && stored.values().any(|range| !range.is_empty()) {
+            match Placement::sample(&destination.admin, existing).await {
+                Ok(placement) => self.placement = Some(placement),
+                Err(error) => self.differences.push(format!(
+                    "cannot check that copied keys go to the partitions in which {name} has them: {error}"
+                )),
+            }
+        }
         for setting in KEEPING {
             if let Some((theirs, ours)) = self
                 .source_settings

@@ -125,7 +125,7 @@ fn mistakes_are_named_with_their_place() {
         ("a > 1 b", "7: expected “and”"),
         ("a > 1,5", "6: expected “and”"),
         ("a > 2025-01-31", "5: 2025-01-31 is not a number"),
-        ("a = 1 && b = 2", "7: write and"),
+        ("a = 1 && b = 2", "7: write the operators"),
         ("a = \"x", "5: this quote is not closed"),
         ("a < null", "5: expected a number or a text"),
         ("(a = 1", "7: expected “)”"),

@@ -111,7 +111,7 @@ fn a_node_that_ends_is_told() {
     wait_for_in_order(
         &cluster,
         "node 1 | klamm: ",
-        "klamm: node 1 ended (exit status: 1); 0 of 1 go on",
+        "klamm: node 1 exited (exit status: 1); 0 of 1 still running",
     );
     assert_eq!(cluster.wait().unwrap().unwrap().code(), Some(1));
 }

@@ -293,6 +293,39 @@ fn a_companys_certificates_must_fit_their_hosts() {
 /// Only Linux has more than one loopback address.
 #[cfg(target_os = "linux")]
 #[test]
+fn a_second_data_disk_is_replaced_like_the_first() {
+    let site = Site::new("");
+    let [first, second] = ["first", "second"].map(|disk| site.path(disk));
+    let install = site.install_line(HOSTS[0]);
+    site.out(&format!(
+        "{install} --log-dirs {},{}",
+        first.display(),
+        second.display()
+    ));
+    let kept = site.read("first/meta.properties");
+
+    fs::remove_dir_all(&second).unwrap();
+    site.assert_refused(&install, "--new-disk");
+    site.out(&format!("{install} --new-disk"));
+    assert!(site.read("second/meta.properties").contains("node.id=1"));
+    assert_eq!(site.read("first/meta.properties"), kept);
+}
+
+#[test]
+fn a_removed_broker_leaves_the_profile_and_the_bundles() {
+    let site = Site::new("");
+    let three = site.read("prod/cluster.json");
+    site.out("cluster init prod 127.0.0.4");
+    assert!(site.out("profile describe prod").contains("127.0.0.4"));
+
+    fs::write(site.path("prod/cluster.json"), three).unwrap();
+    site.out("cluster init prod");
+    assert!(!site.out("profile describe prod").contains("127.0.0.4"));
+    assert!(!site.path("prod/bundles/127.0.0.4.json").exists());
+    assert!(site.path("prod/bundles/127.0.0.3.json").exists());
+}
+
+#[test]
 fn a_cluster_runs_its_services_with_few_permissions_and_gets_a_new_ca() {
     use klamm_harness::process::Server;
     use klamm_harness::waiting::{equal, until};
@@ -344,9 +377,28 @@ fn a_cluster_runs_its_services_with_few_permissions_and_gets_a_new_ca() {
     ));
     assert!(run.err.contains("CLUSTER_AUTHORIZATION_FAILED"), "{run:?}");
 
+    let run = site.run("cluster health --strict --profile prod");
+    let is_named = |service| run.err.contains(&format!("{service} does not respond"));
+    assert!(
+        run.code == 1 && is_named("registry") && is_named("worker"),
+        "{run:?}"
+    );
+
     let _services = [start("klamm-registry"), start("klamm-connect")];
     succeeds("schema list");
     succeeds("connect list");
+
+    // The guide restores a deleted administrator with a node's key.
+    site.out("user delete admin --yes --profile prod");
+    let plan: serde_json::Value = serde_json::from_str(&site.read("prod/cluster.json")).unwrap();
+    site.out(&format!(
+        "user create admin --password-file prod/secrets/admin.password -b 127.0.0.1:{} \
+         --property security.protocol=SSL --property ssl.keystore.type=PEM --property ssl.truststore.type=PEM \
+         --property ssl.keystore.location={node}/key-store.pem --property ssl.truststore.location={node}/ca.pem",
+        plan["ports"]["internal"],
+        node = "127.0.0.1/etc/klamm/node",
+    ));
+    succeeds("topic list");
 
     site.out("cluster init prod --rotate-ca add");
     for host in &HOSTS[..2] {

@@ -20,6 +20,7 @@ pub mod peer;
 pub mod resolver;
 mod secrets;
 mod security_settings;
+mod setting_error;
 mod stream;
 pub mod tls;
 mod tls_failure;
@@ -34,5 +35,6 @@ pub use network::{
 pub use outbound::Outbound;
 pub use resolver::resolve;
 pub use secrets::Secrets;
-pub use security_settings::{HeldToken, SecuritySettings, SettingError};
+pub use security_settings::{HeldToken, SecuritySettings};
+pub use setting_error::SettingError;
 pub use stream::{AsyncStream, Cutter, Stream};

@@ -1,12 +1,15 @@
 //! Settings whose values are kept elsewhere and can be rotated, such as a password from a config provider.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use crate::setting_error::SettingError;
+
 /// Values by the name of their setting.
 type Values = BTreeMap<String, String>;
-type Read = dyn Fn() -> Result<Values, String> + Send + Sync;
+type Read = dyn Fn() -> Result<Values, SettingError> + Send + Sync;
 
 /// The values that a program started with, and a way to read them again.
 /// [`SecuritySettings::follow`](crate::SecuritySettings::follow) makes a client use the current ones. Only clones are
@@ -25,7 +28,7 @@ impl Secrets {
     /// `read` may wait for the disk.
     pub fn new(
         initial: Values,
-        read: impl Fn() -> Result<Values, String> + Send + Sync + 'static,
+        read: impl Fn() -> Result<Values, SettingError> + Send + Sync + 'static,
     ) -> Self {
         let read = AssertUnwindSafe(Box::new(read) as Box<Read>);
         Self(Arc::new(Source { initial, read }))
@@ -33,7 +36,7 @@ impl Secrets {
 
     /// Takes the TLS and SASL settings that contain variables. `resolve` returns `None` for a text without any. A
     /// setting that cannot be resolved now is left out. Waits for the disk.
-    pub fn of_variables<'s, E: ToString>(
+    pub fn of_variables<'s, E: Display>(
         written: impl IntoIterator<Item = (&'s str, &'s str)>,
         resolve: impl Fn(&str) -> Result<Option<String>, E> + Send + Sync + 'static,
     ) -> Self {
@@ -49,7 +52,8 @@ impl Secrets {
 
         Self::new(initial, move || {
             let current = |(name, text): (&String, &String)| {
-                let value = resolve(text).map_err(|error| error.to_string())?;
+                let value =
+                    resolve(text).map_err(|error| SettingError::new("config.providers", error))?;
                 Ok((name.clone(), value.unwrap_or_default()))
             };
             texts.iter().map(current).collect()
@@ -60,7 +64,7 @@ impl Secrets {
         &self.0.initial
     }
 
-    pub(crate) fn read(&self) -> Result<Values, String> {
+    pub(crate) fn read(&self) -> Result<Values, SettingError> {
         (self.0.read.0)()
     }
 }

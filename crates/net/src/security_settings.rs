@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::network::BoxFuture;
 use crate::secrets::Secrets;
+use crate::setting_error::SettingError;
 
 /// Names and values of security settings. `{:?}` prints only the names, since values include passwords and
 /// keys.
@@ -48,16 +49,6 @@ impl Eq for TokenProvider {}
 #[derive(Clone)]
 pub struct HeldToken(Arc<RwLock<String>>);
 
-/// A security setting that cannot be used. The text never holds a secret.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{name}: {reason}")]
-pub struct SettingError {
-    /// The setting to change.
-    pub name: &'static str,
-    /// The fault, and what to do about it.
-    pub reason: String,
-}
-
 impl SecuritySettings {
     /// Sets a value.
     pub fn set(&mut self, name: &str, value: &str) {
@@ -89,9 +80,7 @@ impl SecuritySettings {
     pub fn current(&self) -> Result<Self, SettingError> {
         let mut current = self.clone();
         for (name, (secrets, source_name)) in &self.0.followed {
-            let values = secrets
-                .read()
-                .map_err(|reason| SettingError::new("config.providers", reason))?;
+            let values = secrets.read()?;
             if let Some(value) = values.get(source_name) {
                 current.set(name, value);
             }
@@ -207,13 +196,3 @@ impl PartialEq for HeldToken {
 }
 
 impl Eq for HeldToken {}
-
-impl SettingError {
-    /// Returns an error of the setting `name`.
-    pub fn new(name: &'static str, reason: impl fmt::Display) -> Self {
-        Self {
-            name,
-            reason: reason.to_string(),
-        }
-    }
-}

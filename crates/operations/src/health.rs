@@ -115,7 +115,7 @@ pub struct Findings {
     /// Suspect replicas, lost offsets, waiting elections and scrubs. Only [`check`] asks for them.
     /// A suspect replica lacks offsets, or may lack them, and is not repaired yet.
     pub copies: Survey,
-    /// Voters whose node runs with another metadata disk than the one that has the vote. They are behind too.
+    /// Voters whose node runs with another metadata disk than the one that has the vote.
     pub replaced_voters: Vec<i32>,
     /// The reports of the serving brokers on themselves. Only [`check`] asks for them.
     pub conditions: BTreeMap<i32, Condition>,
@@ -127,6 +127,8 @@ pub struct Findings {
     pub failed_connectors: Vec<String>,
     /// Why the schema registry does not respond. The caller supplies it, since the cluster does not know the address.
     pub registry_error: Option<String>,
+    /// The same for a Connect worker.
+    pub connect_error: Option<String>,
 }
 
 /// Returns what is wrong with a cluster in which at least `brokers` have to serve. Unlike a
@@ -330,12 +332,11 @@ impl Findings {
 
         // The leader remembers an observer for a while, so the node's former disk may be listed as one.
         let is_replaced = |voter: &&QuorumReplica| {
-            self.voters_behind.contains(&voter.id)
-                && quorum.observers.iter().any(|observer| {
-                    observer.id == voter.id
-                        && observer.directory_id != voter.directory_id
-                        && observer.last_fetch_ms > voter.last_fetch_ms
-                })
+            quorum.observers.iter().any(|observer| {
+                observer.id == voter.id
+                    && observer.directory_id != voter.directory_id
+                    && observer.last_fetch_ms > voter.last_fetch_ms
+            })
         };
         let replaced = quorum.voters.iter().filter(is_replaced);
         self.replaced_voters = replaced.map(|voter| voter.id).collect();
@@ -592,7 +593,7 @@ mod tests {
     #[test]
     fn a_voter_is_replaced_if_its_node_fetches_with_another_disk() {
         let mut picture = picture(Vec::new());
-        picture.quorum.voters[1].last_fetch_ms = 40_000;
+        picture.quorum.voters[1].last_fetch_ms = 49_000;
         picture.quorum.observers.push(QuorumReplica {
             directory_id: Uuid([7; 16]),
             ..voter(3, 100, 50_000)

@@ -9,16 +9,15 @@ import re
 from pathlib import Path
 from urllib.parse import urlencode
 
+from dashboards.panels import METRIC, alerts, panels, variable_queries
 from harness.launcher import KLAMM, address
 from harness.nodes import ROOT, Case, rest
 from harness.waiting import becomes, until
 
-from dashboards.panels import METRIC, alerts, panels, variable_queries
-
 STRIMZI = Path(os.environ["KLAMM_DASHBOARDS"], "strimzi-kafka-operator/examples/metrics")
 CONFLUENT = Path(os.environ["KLAMM_DASHBOARDS"], "jmx-monitoring-stacks/jmxexporter-prometheus-grafana/assets")
 GUIDE = (ROOT / "docs/guides/monitor/dashboards.md").read_text()
-ANY = "kafka_broker kraft_node kafka_partition instance broker_id user client_id".split()
+ANY = ["kafka_broker", "kraft_node", "kafka_partition", "instance", "broker_id", "user", "client_id"]
 VARIABLES = dict.fromkeys(ANY, ".*") | {
     "kubernetes_namespace": "shop",
     "strimzi_cluster_name": "main",
@@ -60,7 +59,10 @@ class Dashboards(Case):
 
     def firing(self, rules):
         """Ignores the jobs for Confluent's dashboards, which scrape the same nodes without a namespace."""
-        fires = {name: [series for series in self.query(query) if "namespace" in series["metric"]] for name, query in rules.items()}
+        fires = {
+            name: [series for series in self.query(query) if "namespace" in series["metric"]]
+            for name, query in rules.items()
+        }
         return sorted(name for name, series in fires.items() if series)
 
     def start(self):
@@ -69,7 +71,9 @@ class Dashboards(Case):
         cluster, self.nodes = self.sh("klamm random-uuid").strip(), []
         for node in (1, 2, 3):
             settings = {"klamm.metrics.listener": metrics[node - 1], "offsets.topic.replication.factor": 3}
-            self.nodes.append(self.start_node(self.node_file(f"n{node}", node, brokers[node - 1], voters, settings), cluster))
+            self.nodes.append(
+                self.start_node(self.node_file(f"n{node}", node, brokers[node - 1], voters, settings), cluster)
+            )
         until(lambda: self.sh("klamm cluster health --brokers 3", None) == "healthy\n")
         self.worker = address()
         self.spawn("connect", KLAMM, "connect", "-b", brokers[0], f"--set=listeners=http://{self.worker}")
@@ -87,11 +91,19 @@ class Dashboards(Case):
         }
         (self.folder / "prometheus.yml").write_text(json.dumps(configuration))
         self.prometheus = address()
-        self.spawn("prometheus", "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", f"--web.listen-address={self.prometheus}")
+        self.spawn(
+            "prometheus",
+            "prometheus",
+            "--config.file=prometheus.yml",
+            "--storage.tsdb.path=tsdb",
+            f"--web.listen-address={self.prometheus}",
+        )
 
     def load(self):
         self.sh("klamm topic create orders --partitions 3 --replication-factor 3 --config min.insync.replicas=3")
-        self.sh("klamm quota set --client-id slow producer_byte_rate=100 consumer_byte_rate=100 request_percentage=0.001")
+        self.sh(
+            "klamm quota set --client-id slow producer_byte_rate=100 consumer_byte_rate=100 request_percentage=0.001"
+        )
         produce = "klamm produce orders --property"
         repeated = f"seq 300 | {produce} client.id=quick; klamm topic describe missing; sleep 1"
         self.spawn("producer", "bash", "-c", f"while true; do {repeated}; done")
@@ -114,7 +126,10 @@ class Dashboards(Case):
                 stated = re.search(rf"\| {title} \| (\d+) of (\d+) \|", GUIDE)
                 self.assertEqual(int(stated[2]), total)
                 missing = total - int(stated[1])
-                empty = until(lambda dashboard=dashboard: self.empty_panels(dashboard), lambda empty, missing=missing: len(empty) == missing)
+                empty = until(
+                    lambda dashboard=dashboard: self.empty_panels(dashboard),
+                    lambda empty, missing=missing: len(empty) == missing,
+                )
                 print(f"{title}: no data in {empty}")
                 for query in variable_queries(dashboard, VARIABLES):
                     self.assertTrue(self.query(query), query)
@@ -130,4 +145,7 @@ class Dashboards(Case):
         becomes(lambda: self.firing(strimzi), ["ConnectFailedTask"])
         until(lambda: self.query(confluent["Failed connector task"]))
         self.nodes[2].end()
-        becomes(lambda: self.firing(strimzi), ["ConnectFailedTask", "UnderMinIsrPartitionCount", "UnderReplicatedPartitions"])
+        becomes(
+            lambda: self.firing(strimzi),
+            ["ConnectFailedTask", "UnderMinIsrPartitionCount", "UnderReplicatedPartitions"],
+        )

@@ -22,7 +22,11 @@ class Health(Case):
     def login(self, user, prefix=""):
         """Returns client settings whose password comes from a config provider."""
         password = f"${{file:{self.folder}/passwords.properties:{user}}}"
-        settings = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": SCRAM, "sasl.jaas.config": jaas(user, password)}
+        settings = {
+            "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": SCRAM,
+            "sasl.jaas.config": jaas(user, password),
+        }
         return {prefix + name: value for name, value in settings.items()}
 
     def set_passwords(self, password):
@@ -33,18 +37,22 @@ class Health(Case):
         self.broker, self.registry_url, self.metrics = address(), f"http://{address()}", address()
         controller = address()
         self.set_passwords("first-secret")
-        settings = AUTHORIZER | PROVIDER | {
-            "super.users": f"User:ANONYMOUS;{super_users}",
-            "listeners": f"SASL_PLAINTEXT://{self.broker},CONTROLLER://{controller}",
-            "inter.broker.listener.name": "SASL_PLAINTEXT",
-            "listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "sasl.enabled.mechanisms": SCRAM,
-            "sasl.mechanism.inter.broker.protocol": SCRAM,
-            "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": self.login("node")["sasl.jaas.config"],
-            "connections.max.reauth.ms": 2000,
-            "klamm.registry.listener": self.registry_url,
-            "klamm.metrics.listener": self.metrics,
-        }
+        settings = (
+            AUTHORIZER
+            | PROVIDER
+            | {
+                "super.users": f"User:ANONYMOUS;{super_users}",
+                "listeners": f"SASL_PLAINTEXT://{self.broker},CONTROLLER://{controller}",
+                "inter.broker.listener.name": "SASL_PLAINTEXT",
+                "listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+                "sasl.enabled.mechanisms": SCRAM,
+                "sasl.mechanism.inter.broker.protocol": SCRAM,
+                "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": self.login("node")["sasl.jaas.config"],
+                "connections.max.reauth.ms": 2000,
+                "klamm.registry.listener": self.registry_url,
+                "klamm.metrics.listener": self.metrics,
+            }
+        )
         file = self.node_file("node", 1, self.broker, [controller], settings)
         users = {"node": "first-secret", "service": "first-secret", "admin": "admin-secret"}
         scram = " ".join(f"--add-scram '{SCRAM}=[name={user},password={secret}]'" for user, secret in users.items())
@@ -73,7 +81,9 @@ class Health(Case):
         self.spawn("connect", KLAMM, "connect", "--config", file)
         self.sh(f"klamm topic create orders {self.admin}")
         service = self.file("service", PROVIDER | self.login("service"))
-        reader = self.spawn("reader", KLAMM, "consume", "orders", "--from-beginning", "-b", self.broker, "--command-config", service)
+        reader = self.spawn(
+            "reader", KLAMM, "consume", "orders", "--from-beginning", "-b", self.broker, "--command-config", service
+        )
 
         def use_all(name):
             self.register(self.registry_url, name)
@@ -88,7 +98,9 @@ class Health(Case):
         use_all("before")
         self.set_passwords("second-secret")
         for user in ("node", "service"):
-            self.sh(f"klamm user create {user} --replace --mechanism {SCRAM} --password-file <(echo second-secret) {self.admin}")
+            self.sh(
+                f"klamm user create {user} --replace --mechanism {SCRAM} --password-file <(echo second-secret) {self.admin}"
+            )
         # Every session with the old password has expired by now.
         self.sh("sleep 3")
         use_all("after")
@@ -134,7 +146,9 @@ class Health(Case):
 
         def start(node, how) -> Process:
             settings = {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": ",".join(voters)}
-            file = self.node_file(f"n{node}", node, brokers[node - 1], voters, settings | {"klamm.metrics.listener": metrics[node - 1]})
+            file = self.node_file(
+                f"n{node}", node, brokers[node - 1], voters, settings | {"klamm.metrics.listener": metrics[node - 1]}
+            )
             self.sh(f"klamm format --config {file} --cluster-id={cluster} {how}")
             return self.spawn(f"n{node}", KLAMM, "start", "--config", file)
 

@@ -94,6 +94,8 @@ mod tests {
                 "kafka_server_brokertopicmetrics_failedproducerequests_total{topic=\"t\"} 0",
                 "kafka_server_brokertopicmetrics_totalfetchrequests_total 1",
                 "kafka_server_brokertopicmetrics_totalfetchrequests_total{topic=\"t\"} 1",
+                "kafka_server_brokertopicmetrics_failedfetchrequests_total 0",
+                "kafka_server_brokertopicmetrics_failedfetchrequests_total{topic=\"t\"} 0",
             ]
         );
     }

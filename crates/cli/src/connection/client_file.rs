@@ -175,6 +175,14 @@ pub(super) fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
         return Ok(());
     }
 
+    if name == "partitioner" {
+        tracing::warn!(target: LOG_TARGET,
+            "{place}: partitioner has no effect; to place keys as librdkafka's consistent_random does, \
+             run klamm produce with --partitioner crc32"
+        );
+        return Ok(());
+    }
+
     // Settings of TLS and SASL differ in few letters, and a file may hold those of brokers or of librdkafka.
     if name.starts_with("ssl.") || name.starts_with("sasl.") || name.starts_with("security.inter.")
     {

@@ -101,8 +101,8 @@ impl fmt::Display for Note {
                 "has no effect: write the listener's name in lower case here"
             }
             Self::PolicyClass => {
-                "has no effect, since Klamm runs no Java classes: write its checks as topic rules, see `klamm manual \
-                 topic-rules`"
+                "has no effect, since Klamm runs no Java classes: write its checks as topic rules, see \
+                 `klamm manual topic-rules`"
             }
             Self::Misread => {
                 "contains UTF-8, but is read as ISO 8859-1, as in Kafka: write \\u00fc for ü"

@@ -147,6 +147,11 @@ pub(super) fn verdict(
     findings.failed_connectors = in_state("FAILED")
         .map(|connector| connector.name.clone())
         .collect();
+    if let Err(problem) = connectors
+        && !is_denied
+    {
+        findings.connect_error = Some(problem.text.to_string());
+    }
     let mut violations = findings.violations();
     violations.sort_by_key(|violation| !violation.rule.is_critical);
 
@@ -161,12 +166,6 @@ pub(super) fn verdict(
             in_state("UNASSIGNED").count(),
             "connector",
             "without a worker",
-            "/connectors",
-        ),
-        (
-            usize::from(connectors.is_err() && !is_denied),
-            "Connect cluster",
-            "not responding",
             "/connectors",
         ),
         (with(GroupFault::Stuck), "group", "stuck", troubled),

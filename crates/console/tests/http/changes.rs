@@ -209,7 +209,7 @@ async fn health_knows_moves_and_min_insync_replicas() {
     .await;
     cluster.stop_node(3).unwrap();
     visitor
-        .watch("/", "1 partition below min.insync.replicas")
+        .watch("/", "1 partition is below min.insync.replicas")
         .await;
     visitor
         .watch("/topics/strict/partitions", "Below min ISR")

@@ -232,7 +232,7 @@ fn a_registry_that_is_in_use_keeps_its_settings_and_the_plan_names_them() {
 
     let plan = new.out(&[&restore[..], &["--registry", &new_url]].concat());
     assert!(
-        plan.contains("does not get the backup's compatibility=FULL"),
+        plan.contains("the backup's compatibility=FULL is not applied"),
         "{plan}"
     );
     let level =

@@ -9,12 +9,17 @@ fn words(line: &str) -> Vec<&str> {
 /// Checks that a copy and its dry run stop with this flag, and that the flag lets it run.
 #[track_caller]
 fn assert_needs(broker: &Broker, line: &str, flag: &str) {
-    let before = broker.out(&words("topic offsets ^.* --json"));
+    // Retention may move the start of an earlier copy at any time.
+    let ends = || {
+        let offsets = broker.out(&words("topic offsets ^.* --json"));
+        String::from_iter(offsets.lines().filter(|line| !line.contains("\"first\"")))
+    };
+    let before = ends();
     for line in [line, &format!("{line} --dry-run")] {
         let run = broker.klamm(&words(line));
         assert!(run.code == 1 && run.err.contains(flag), "{line}: {run:?}");
     }
-    assert_eq!(broker.out(&words("topic offsets ^.* --json")), before);
+    assert_eq!(ends(), before);
 
     let accepted = broker.klamm(&words(&format!("{line} {flag}")));
     assert!(
@@ -96,4 +101,91 @@ fn split_keys_are_merged_by_timestamp_unless_that_leaves_their_order_open() {
         "--allow-reordering",
     );
     assert_eq!(broker.klamm(&words("topic copy t same")).code, 0);
+}
+
+#[test]
+fn a_record_that_the_target_would_reject_stops_the_copy_and_its_dry_run() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create t"));
+    broker.out_with_input(
+        &words("produce t"),
+        format!("a\n{}\n", "x".repeat(5000)).as_bytes(),
+    );
+
+    for setting in ["cleanup.policy=compact", "max.message.bytes=1000"] {
+        for flag in ["", " --dry-run"] {
+            let run = broker.klamm(&words(&format!("topic copy t u --config {setting}{flag}")));
+            assert!(run.code == 1 && run.err.contains("would reject"), "{run:?}");
+        }
+    }
+    assert_needs(
+        &broker,
+        "topic copy t u --config retention.bytes=1000",
+        "--allow-data-loss",
+    );
+}
+
+#[test]
+fn tombstones_reach_the_keys_of_a_compacted_target_or_stop_the_copy() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    let lines = |value| String::from_iter((0..12).map(|key| format!("k{key}:{value}\n")));
+    for (topic, partitioner, value) in [("deletes", "murmur2", ""), ("table", "crc32", "old")] {
+        broker.out(&words(&format!(
+            "topic create {topic} -p 4 -c cleanup.policy=compact"
+        )));
+        let line = format!("produce {topic} -K: --null-marker= --partitioner {partitioner}");
+        broker.out_with_input(&words(&line), lines(value).as_bytes());
+    }
+
+    broker.out(&words("topic copy deletes table --append"));
+    let places = broker.out(&words("consume table -e -f %k@%p\\n"));
+    assert_eq!(places.lines().count(), 24);
+    assert_eq!(
+        std::collections::BTreeSet::from_iter(places.lines()).len(),
+        12
+    );
+    assert_needs(
+        &broker,
+        "topic copy deletes table --append --partitioner murmur2",
+        "--allow-reordering",
+    );
+    // The table's keys are now in two partitions each.
+    assert_needs(
+        &broker,
+        "topic copy table half -p 0,1",
+        "--allow-reordering",
+    );
+}
+
+#[tokio::test]
+async fn a_subjects_default_metadata_does_not_make_an_old_schema_the_latest() {
+    use klamm_registry::{Client, Schema, SchemaType};
+
+    let data = tempfile::tempdir().unwrap();
+    let (broker, url) = super::registry::with_registry(data.path());
+    let client = Client::new(&url).unwrap();
+    let [int, long] = [r#""int""#, r#""long""#].map(|text| Schema::new(SchemaType::Avro, text));
+    client.register("t-value", &int).await.unwrap();
+    let produce = format!("produce t --create --schema latest --registry {url}");
+    broker.out_with_input(&words(&produce), b"1\n");
+    client.register("t-value", &long).await.unwrap();
+    let config = serde_json::json!({ "defaultMetadata": { "properties": { "x": "y" } } });
+    client
+        .request("PUT", &["config", "t-value"], "", config.clone())
+        .await
+        .unwrap();
+
+    for flag in ["", " --append"] {
+        broker.out(&words(&format!("topic copy t u --registry {url}{flag}")));
+        let client = Client::new(&url).unwrap();
+        assert_eq!(client.versions("u-value").await.unwrap(), [1, 2]);
+        assert_eq!(client.version("u-value", 2).await.unwrap().schema, long);
+    }
+    let carried = client
+        .request("GET", &["config", "u-value"], "", serde_json::Value::Null)
+        .await
+        .unwrap();
+    assert_eq!(carried["defaultMetadata"], config["defaultMetadata"]);
 }

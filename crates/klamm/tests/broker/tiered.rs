@@ -487,7 +487,7 @@ fn verify_finds_damaged_and_missing_objects() {
         sound.code == 0
             && sound
                 .out
-                .starts_with(&format!("t-0: {} sound", segments.len())),
+                .starts_with(&format!("t-0: {} intact", segments.len())),
         "{sound:?}"
     );
     let object = |segment: usize, kind| {

@@ -230,7 +230,7 @@ fn directories_must_belong_together() {
     let error = open(&disk, &["/a", "/b"]).unwrap_err().to_string();
     assert_eq!(
         error,
-        "log directory /b: belongs to node 1 of cluster another, but /a to node 1 of cluster cluster"
+        "log directory /b: belongs to node 1 of cluster another, but /a belongs to node 1 of cluster cluster"
     );
     assert!(matches!(open(&disk, &[]), Err(DirsError::None)));
     disk.corrupt(Path::new("/b/meta.properties"), 2, b"x")

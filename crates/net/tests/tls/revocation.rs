@@ -20,12 +20,12 @@ async fn a_revoked_certificate_is_refused_and_so_is_all_below_it() {
         (
             "with-root.pem",
             "middle.pem",
-            "its authority \"CN=ca\" is refused: it is revoked",
+            "its CA \"CN=ca\" was rejected: it is revoked",
         ),
         (
             "trusted-middle.pem",
             "middle.pem",
-            "its authority \"CN=ca\" is refused: it is revoked",
+            "its CA \"CN=ca\" was rejected: it is revoked",
         ),
     ];
     for (shown, list, expected) in cases {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use klamm_broker::Observer;
 use klamm_config::load::LoadedConfig;
 use klamm_config::{Layers, Listener, SecurityProtocol};
-use klamm_net::Secrets;
+use klamm_net::{Secrets, SettingError};
 use klamm_registry::{Config, ConfigError, Server, ServerError};
 
 use super::settings::{Configurable, Settings, read_properties, text};
@@ -218,7 +218,9 @@ fn node_secrets(login: &Settings, node: Observer) -> Secrets {
     let initial = BTreeMap::from_iter(initial);
     let names = Vec::from_iter(initial.keys().cloned());
     Secrets::new(initial, move || {
-        let current = node.own_security()?;
+        let current = node
+            .own_security()
+            .map_err(|reason| SettingError::new(klamm_login::JAAS, reason))?;
         let value = |name: &String| {
             let value = current.get(name.strip_prefix(STORE_PREFIX)?)?;
             Some((name.clone(), value.to_owned()))

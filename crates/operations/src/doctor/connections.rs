@@ -28,6 +28,6 @@ pub(super) fn judge_logins(node: i32, condition: &Condition) -> Option<Finding> 
         .because("Its existing connections still work, but the next restart or network interruption can cause an outage.")
         .step("do not restart any node; restore the inter-broker user's previous password, or renew the node \
             certificates")
-        .run("klamm user list");
+        .run("klamm user create NAME --replace --password-file FILE");
     Some(finding)
 }

@@ -10,7 +10,6 @@ use super::Severity::Warning;
 use super::{ANSWER_TIME_MAX, Finding, Patient, Report, end_of_options, word};
 use crate::Error;
 use crate::health::connector_statuses::{self, Facts, Status, Statuses, connector_of};
-use crate::names::names;
 
 const SHOWN_WARNINGS_MAX: usize = 3;
 
@@ -29,25 +28,14 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         }
     }
 
-    // Workers without a known status topic must not pass for healthy. A failure to list the groups is reported by the
-    // examination of the groups.
-    let listed = timeout(
-        ANSWER_TIME_MAX,
-        patient.admin.list_groups(/* states */ &[], /* kinds */ &[]),
-    )
-    .await;
-    let groups = listed.ok().and_then(Result::ok).unwrap_or_default();
-    let workers: Vec<_> = groups
-        .iter()
-        .filter(|group| group.protocol_type == "connect")
-        .map(|group| &group.id)
-        .collect();
-    if !has_statuses && !workers.is_empty() {
-        let reason = "no accessible topic with `status` in its name contains their statuses";
-        report.unchecked.push(format!(
-            "the gaps and failures of the connectors of {}: {reason}",
-            names(&workers)
-        ));
+    // A failure to list the groups is reported by the examination of the groups.
+    if !has_statuses
+        && let Ok(Ok(Some(hidden))) =
+            timeout(ANSWER_TIME_MAX, connector_statuses::hidden(patient.admin)).await
+    {
+        report
+            .unchecked
+            .push(format!("the gaps and failures of {hidden}"));
     }
     Ok(report)
 }

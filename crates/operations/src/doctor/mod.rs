@@ -38,7 +38,7 @@ use klamm_client::unstable::kind_of_code;
 use klamm_client::{Admin, AdminError, ErrorCode, ErrorKind, LogDir, Quorum, RequestError};
 use tokio::time::timeout;
 
-pub use self::services::judge_registry;
+pub use self::services::{judge_connect, judge_registry};
 use crate::backups::{self, State};
 use crate::health::{self, Expectations, Picture};
 use crate::names::names;

@@ -30,10 +30,16 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
         );
     }
 
+    findings.extend(
+        health
+            .replaced_voters
+            .iter()
+            .map(|id| replaced_voter(picture, *id)),
+    );
+    health
+        .voters_behind
+        .retain(|id| !health.replaced_voters.contains(id));
     findings.extend(health.voters_behind.iter().map(|id| {
-        if health.replaced_voters.contains(id) {
-            return replaced_voter(picture, *id);
-        }
         Finding::new(
             Warning,
             "voter-behind",

@@ -1,4 +1,4 @@
-//! Services that cannot run: those inside a node, and a schema registry whose address the caller knows.
+//! Services that cannot run: those inside a node, and a schema registry or Connect worker whose address the caller knows.
 
 use super::Finding;
 use super::Severity::Warning;
@@ -23,4 +23,14 @@ pub fn judge_registry(error: &str) -> Finding {
         .because(format!("Clients cannot register schemas, or read records with a schema that they have not cached: {error}."))
         .step("read the registry's log, start it, and check it:")
         .run("klamm schema list")
+}
+
+/// Returns the finding for a Connect worker that has not responded, with this error.
+pub fn judge_connect(error: &str) -> Finding {
+    Finding::new(Warning, CHECK, "The Connect worker does not respond")
+        .because(format!(
+            "Unless other workers are running, its connectors have stopped: {error}."
+        ))
+        .step("read the worker's log, start it, and check it:")
+        .run("klamm connect list")
 }

@@ -10,6 +10,7 @@ use klamm_backlog::topics::Reader;
 use klamm_client::{Admin, CompactedLogError, Record, Topic};
 use serde::Deserialize;
 
+use crate::names::names;
 use crate::{Error, Operation};
 
 const KEY_START: &[u8] = b"status-";
@@ -35,17 +36,37 @@ pub(crate) struct Facts {
     pub(crate) gaps: usize,
 }
 
-/// Returns the connectors that have failed or have a failed task, in all Connect clusters whose statuses are visible.
+/// Returns the connectors that have failed or have a failed task, in all Connect clusters. Fails if workers exist,
+/// but their statuses are not visible.
 #[inline(never)]
 pub fn failed_connectors(admin: &Admin) -> Operation<'_, Vec<String>> {
     Box::pin(async move {
         let topics = admin.list_topics(/* include_internal */ false).await?;
+        let found = read_all(admin, &topics).await;
+        if found.is_empty()
+            && let Some(hidden) = hidden(admin).await?
+        {
+            return Err(Error::Obstacles(vec![hidden]));
+        }
+
         let mut connectors = Vec::new();
-        for (_, statuses) in read_all(admin, &topics).await {
+        for (_, statuses) in found {
             connectors.extend(failed(&statuses?).into_iter().map(str::to_owned));
         }
         Ok(connectors)
     })
+}
+
+/// Call this if no status topic is visible. Describes the Connect clusters that exist nevertheless, since they must not
+/// pass for healthy.
+pub(crate) async fn hidden(admin: &Admin) -> Result<Option<String>, Error> {
+    let groups = admin.list_groups(/* states */ &[], /* kinds */ &[]).await?;
+    let workers = groups
+        .iter()
+        .filter(|group| group.protocol_type == "connect");
+    let workers = Vec::from_iter(workers.map(|group| &group.id));
+    let reason = "no accessible topic with `status` in its name contains their statuses";
+    Ok((!workers.is_empty()).then(|| format!("the connectors of {}: {reason}", names(&workers))))
 }
 
 pub(crate) fn failed(statuses: &Statuses) -> BTreeSet<&str> {

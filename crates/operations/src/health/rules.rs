@@ -36,8 +36,8 @@ pub struct Rule {
     pub scope: Scope,
     /// Whether clients fail already, or will after the next restart.
     pub is_critical: bool,
-    /// The alert in `monitoring/alerts.yml`.
-    pub alert: &'static str,
+    /// The alert in `monitoring/alerts.yml`. A service that is down reports no metric, so it has none.
+    pub alert: Option<&'static str>,
     /// The problem in the singular and the plural. `{}` stands for the count.
     wording: [&'static str; 2],
     count: fn(&Findings) -> usize,
@@ -59,7 +59,7 @@ pub static RULES: &[Rule] = &[
         check: "no-controller",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: "KlammNoActiveController",
+        alert: Some("KlammNoActiveController"),
         wording: ["the metadata quorum has no leader"; 2],
         count: |findings| usize::from(!findings.has_quorum_leader),
     },
@@ -67,7 +67,7 @@ pub static RULES: &[Rule] = &[
         check: "broker-fenced",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: "KlammBrokerFenced",
+        alert: Some("KlammBrokerFenced"),
         wording: ["1 broker does not serve", "{} brokers do not serve"],
         count: |findings| findings.fenced.len(),
     },
@@ -75,7 +75,7 @@ pub static RULES: &[Rule] = &[
         check: "broker-fenced",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: "KlammNodeDown",
+        alert: Some("KlammNodeDown"),
         wording: [
             "1 expected broker is missing",
             "{} expected brokers are missing",
@@ -86,7 +86,7 @@ pub static RULES: &[Rule] = &[
         check: "voter-behind",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: "KlammNodeDown",
+        alert: Some("KlammNodeDown"),
         wording: ["1 voter is behind", "{} voters are behind"],
         count: |findings| findings.voters_behind.len(),
     },
@@ -94,7 +94,7 @@ pub static RULES: &[Rule] = &[
         check: "voter-replaced",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: "KlammVoterReplaced",
+        alert: Some("KlammVoterReplaced"),
         wording: [
             "1 voter has lost its vote with its disk",
             "{} voters have lost their votes with their disks",
@@ -105,7 +105,7 @@ pub static RULES: &[Rule] = &[
         check: "partitions-offline",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: "KlammOfflinePartitions",
+        alert: Some("KlammOfflinePartitions"),
         wording: ["1 partition has no leader", "{} partitions have no leader"],
         count: |findings| findings.offline.len(),
     },
@@ -113,7 +113,7 @@ pub static RULES: &[Rule] = &[
         check: "partitions-below-minimum",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: "KlammWritesRefused",
+        alert: Some("KlammWritesRefused"),
         wording: [
             "1 partition is below min.insync.replicas",
             "{} partitions are below min.insync.replicas",
@@ -124,7 +124,7 @@ pub static RULES: &[Rule] = &[
         check: "partitions-out-of-sync",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: "KlammUnderReplicatedPartitions",
+        alert: Some("KlammUnderReplicatedPartitions"),
         wording: [
             "1 partition has replicas out of sync",
             "{} partitions have replicas out of sync",
@@ -135,7 +135,7 @@ pub static RULES: &[Rule] = &[
         check: "node-sick",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: "KlammDiskSick",
+        alert: Some("KlammDiskSick"),
         wording: ["1 disk is full or silent", "{} disks are full or silent"],
         count: |findings| findings.stopped_disks.len(),
     },
@@ -143,7 +143,7 @@ pub static RULES: &[Rule] = &[
         check: "replicas-suspect",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: "KlammReplicasSuspect",
+        alert: Some("KlammReplicasSuspect"),
         wording: ["1 replica is suspect", "{} replicas are suspect"],
         count: |findings| findings.copies.suspect_replica_count(),
     },
@@ -151,7 +151,7 @@ pub static RULES: &[Rule] = &[
         check: "offsets-lost",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: "KlammOffsetsLost",
+        alert: Some("KlammOffsetsLost"),
         wording: [
             "1 partition has lost offsets",
             "{} partitions have lost offsets",
@@ -162,7 +162,7 @@ pub static RULES: &[Rule] = &[
         check: "coordinator-unloadable",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: "KlammCoordinatorUnloadable",
+        alert: Some("KlammCoordinatorUnloadable"),
         wording: [
             "1 coordinator cannot be loaded",
             "{} coordinators cannot be loaded",
@@ -173,7 +173,7 @@ pub static RULES: &[Rule] = &[
         check: "node-login-fails",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: "KlammNodeLoginFails",
+        alert: Some("KlammNodeLoginFails"),
         wording: [
             "1 node cannot log in to other nodes",
             "{} nodes cannot log in to other nodes",
@@ -184,7 +184,7 @@ pub static RULES: &[Rule] = &[
         check: "election-waits",
         scope: Scope::Nodes,
         is_critical: true,
-        alert: "KlammOfflinePartitions",
+        alert: Some("KlammOfflinePartitions"),
         wording: [
             "1 leader election is waiting for a broker",
             "{} leader elections are waiting for a broker",
@@ -195,7 +195,7 @@ pub static RULES: &[Rule] = &[
         check: "disk-offline",
         scope: Scope::Nodes,
         is_critical: true,
-        alert: "KlammLogDirectoryOffline",
+        alert: Some("KlammLogDirectoryOffline"),
         wording: [
             "1 log directory is offline",
             "{} log directories are offline",
@@ -206,7 +206,7 @@ pub static RULES: &[Rule] = &[
         check: "node-sick",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: "KlammNodeGivesWay",
+        alert: Some("KlammNodeGivesWay"),
         wording: ["1 node is degraded", "{} nodes are degraded"],
         count: |findings| findings.count_nodes(|node| !node.troubles.is_empty()),
     },
@@ -214,7 +214,7 @@ pub static RULES: &[Rule] = &[
         check: "disk-nearly-full",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: "KlammDiskAlmostFull",
+        alert: Some("KlammDiskAlmostFull"),
         wording: ["1 disk is almost full", "{} disks are almost full"],
         count: |findings| findings.almost_full_directories,
     },
@@ -222,7 +222,7 @@ pub static RULES: &[Rule] = &[
         check: "scrub-overdue",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: "KlammScrubOverdue",
+        alert: Some("KlammScrubOverdue"),
         wording: ["1 scrub is overdue", "{} scrubs are overdue"],
         count: |findings| {
             findings
@@ -237,7 +237,7 @@ pub static RULES: &[Rule] = &[
         check: "certificate-expires",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: "KlammCertificateExpires",
+        alert: Some("KlammCertificateExpires"),
         wording: [
             "1 node has a certificate that expires within 14 days",
             "{} nodes have certificates that expire within 14 days",
@@ -248,7 +248,7 @@ pub static RULES: &[Rule] = &[
         check: "connection-limit",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: "KlammConnectionsNearLimit",
+        alert: Some("KlammConnectionsNearLimit"),
         wording: [
             "1 node is near its connection limit",
             "{} nodes are near their connection limits",
@@ -259,7 +259,7 @@ pub static RULES: &[Rule] = &[
         check: "connector-failed",
         scope: Scope::Services,
         is_critical: true,
-        alert: "KlammConnectTaskFailed",
+        alert: Some("KlammConnectTaskFailed"),
         wording: ["1 connector has failed", "{} connectors have failed"],
         count: |findings| findings.failed_connectors.len(),
     },
@@ -267,7 +267,7 @@ pub static RULES: &[Rule] = &[
         check: "service-fails",
         scope: Scope::Services,
         is_critical: true,
-        alert: "KlammServiceFails",
+        alert: Some("KlammServiceFails"),
         wording: [
             "1 node has a service that cannot run",
             "{} nodes have services that cannot run",
@@ -278,9 +278,17 @@ pub static RULES: &[Rule] = &[
         check: "service-fails",
         scope: Scope::Services,
         is_critical: true,
-        alert: "KlammServiceFails",
+        alert: None,
         wording: ["the schema registry does not respond"; 2],
         count: |findings| usize::from(findings.registry_error.is_some()),
+    },
+    Rule {
+        check: "service-fails",
+        scope: Scope::Services,
+        is_critical: true,
+        alert: None,
+        wording: ["the Connect worker does not respond"; 2],
+        count: |findings| usize::from(findings.connect_error.is_some()),
     },
 ];
 

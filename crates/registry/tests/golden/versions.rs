@@ -160,7 +160,7 @@ async fn a_key_stays_the_same_only_with_the_same_bytes_and_meaning() {
             key("int64 a = 1; int64 b = 2; int64 c = 3;"),
             "Key.c has a new number",
         ),
-        (&pair, key("int64 a = 1;"), "Key.b is gone"),
+        (&pair, key("int64 a = 1;"), "Key.b was removed"),
         (&pair, titled.clone(), "was PROTOBUF, and is now JSON"),
         (
             &titled,

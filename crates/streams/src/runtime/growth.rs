@@ -92,8 +92,8 @@ impl Plan {
                 "Topic {input} has {now} partitions and store {store} has {before}, so keys would be routed to \
                  partitions that do not hold their state. To keep the state, read the topic as a stream followed by \
                  `repartition(Repartitioned::default().partitions({before}))`, keep the stores' names, stop all \
-                 instances and run `klamm streams reset APPLICATION --topology-only --execute`. See `klamm manual \
-                 streams-running`"
+                 instances and run `klamm streams reset APPLICATION --topology-only --execute`. See \
+                 `klamm manual streams-running`"
             )
         })
     }

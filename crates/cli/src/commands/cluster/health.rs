@@ -14,6 +14,7 @@ use klamm_operations::nodes::{Answer, Disk};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use crate::commands::connect::Api;
 use crate::commands::registry::RegistryAddress;
 use crate::connection::Connection;
 use crate::terminal::failure::{Failure, note};
@@ -42,7 +43,7 @@ pub(crate) struct Health {
     #[arg(long, value_name = "N")]
     brokers: Option<usize>,
 
-    /// Also exit with 1 for problems with individual nodes, connectors and the schema registry
+    /// Also exit with 1 for problems of nodes and services, and if a check cannot be run
     #[arg(long)]
     strict: bool,
 
@@ -67,14 +68,21 @@ impl Health {
             findings.copies.waiting_elections = elections.unwrap_or_default();
         }
 
-        self.check_services(&admin, &mut findings).await;
+        let connectors = self.check_services(&admin, &mut findings).await;
 
         let (problems, others): (Vec<_>, Vec<_>) = findings
             .violations()
             .into_iter()
             .partition(|violation| self.strict || violation.rule.scope == Scope::Cluster);
-        let problems = Vec::from_iter(problems.iter().map(Violation::to_string));
+        let mut problems = Vec::from_iter(problems.iter().map(Violation::to_string));
         note_unchecked_disks(&findings);
+        if let Err(reason) = &connectors {
+            note(&format!("the connectors were not checked: {reason}"));
+        }
+        // For example, a broker at its connection limit cannot be asked about that limit.
+        if self.strict && (connectors.is_err() || !findings.unchecked_brokers.is_empty()) {
+            problems.push("some checks could not be run".to_owned());
+        }
         for violation in others {
             note(&format!("{violation}; klamm doctor has the details"));
         }
@@ -99,17 +107,19 @@ impl Health {
         }
     }
 
-    async fn check_services(&self, admin: &Admin, findings: &mut Findings) {
-        let (connectors, registry_error) = tokio::join!(
+    /// Fails if the connectors cannot be checked.
+    async fn check_services(&self, admin: &Admin, findings: &mut Findings) -> Result<(), String> {
+        let (connectors, registry_error, connect_error) = tokio::join!(
             timeout(CONNECTORS_TIMEOUT, health::failed_connectors(admin)),
-            RegistryAddress::outage(&self.connection)
+            RegistryAddress::outage(&self.connection),
+            Api::outage(&self.connection)
         );
         findings.registry_error = registry_error;
-        match connectors {
-            Ok(Ok(failed)) => findings.failed_connectors = failed,
-            Ok(Err(error)) => note(&format!("the connectors were not checked: {error}")),
-            Err(_) => note("the connectors were not checked: reading their statuses timed out"),
-        }
+        findings.connect_error = connect_error;
+
+        let connectors = connectors.map_err(|_| "reading their statuses timed out")?;
+        findings.failed_connectors = connectors.map_err(|error| error.to_string())?;
+        Ok(())
     }
 
     /// Asks the active controller at its own listener. `None` if it is a broker, and so was asked already, or if it

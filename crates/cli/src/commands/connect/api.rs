@@ -9,7 +9,7 @@ use klamm_connect::RestClient;
 use serde_json::Value;
 
 use crate::connection::service::{Address, Service};
-use crate::connection::{choice, variable};
+use crate::connection::{Connection, choice, variable};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::question;
@@ -51,6 +51,21 @@ impl Api {
             url,
             token,
             found: OnceLock::new(),
+        }
+    }
+
+    /// Returns why the cluster's worker does not respond. `None` if it does, or if nothing names one.
+    pub(crate) async fn outage(cluster: &Connection) -> Option<String> {
+        let client =
+            |address: Address| RestClient::of_cluster(&address.url, &address.cluster_security);
+        match Service::Worker
+            .named(None, cluster)
+            .map(|named| named.map(client))
+        {
+            Ok(None) => None,
+            Ok(Some(Ok(client))) => client.outage().await,
+            Ok(Some(Err(error))) => Some(error.to_string()),
+            Err(failure) => Some(failure.to_string()),
         }
     }
 

@@ -270,7 +270,11 @@ fn by_node<T: Serialize>(answers: Answers<T>) -> Value {
 fn mask_urls(document: &mut Value) {
     match document {
         Value::String(text) if text.contains("://") => {
-            *text = Vec::from_iter(text.split(' ').map(masked_word)).join(" ");
+            // A password may contain a space, so the logins go before the text is split into words.
+            let (before, urls) = text.split_once("://").unwrap_or_default();
+            let urls = without_login(urls);
+            let words = format!("{before}://{urls}");
+            *text = Vec::from_iter(words.split(' ').map(without_query)).join(" ");
         }
         Value::Array(items) => items.iter_mut().for_each(mask_urls),
         Value::Object(fields) => fields.values_mut().for_each(mask_urls),
@@ -278,14 +282,10 @@ fn mask_urls(document: &mut Value) {
     }
 }
 
-fn masked_word(word: &str) -> String {
-    if !word.contains("://") {
-        return word.to_owned();
-    }
-    let word = without_login(word);
+fn without_query(word: &str) -> String {
     match word.split_once('?') {
-        Some((url, _)) => format!("{url}?{HIDDEN}"),
-        None => word,
+        Some((url, _)) if url.contains("://") => format!("{url}?{HIDDEN}"),
+        _ => word.to_owned(),
     }
 }
 
@@ -296,7 +296,7 @@ mod tests {
     #[test]
     fn urls_lose_their_logins_and_queries_wherever_they_are() {
         let mut document = json!({
-            "setting": "https://ann:s3,cret@a:8081,https://bob:pw@b:8081",
+            "setting": "https://ann:s3,cret@a:8081,https://bob:p w@b:8081",
             "events": ["ann@example.org cannot reach s3://bucket/tier?sig=abc for now"],
         });
         mask_urls(&mut document);

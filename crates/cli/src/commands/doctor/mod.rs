@@ -11,6 +11,7 @@ use klamm_operations::doctor::{self, Finding, Options, Report, Severity};
 use klamm_operations::time::parse_duration;
 use serde_json::{Value, json};
 
+use crate::commands::connect::Api;
 use crate::commands::registry::RegistryAddress;
 use crate::connection::Connection;
 use crate::runtime::noting_delay;
@@ -76,10 +77,17 @@ impl Doctor {
 
         let mut report =
             noting_delay(async { Ok(doctor::examine(&admin, &options).await?) }).await?;
-        if let Some(error) = RegistryAddress::outage(&self.connection).await {
-            report.findings.push(doctor::judge_registry(&error));
-            report.findings.sort_by_key(|finding| finding.severity);
-        }
+        let cluster = &self.connection;
+        let (registry, worker) =
+            tokio::join!(RegistryAddress::outage(cluster), Api::outage(cluster));
+        report
+            .findings
+            .extend(registry.as_deref().map(doctor::judge_registry));
+        report
+            .findings
+            .extend(worker.as_deref().map(doctor::judge_connect));
+        report.findings.sort_by_key(|finding| finding.severity);
+
         if let Some(path) = &self.bundle {
             noting_delay(bundle::write(&admin, &report, path)).await?;
         }

@@ -91,7 +91,7 @@ fn a_broker_that_was_down_follows_the_deletion_and_the_undelete() {
     site.out("topic create orders");
     let refused = site.klamm("topic undelete orders");
     assert!(
-        refused.err.contains("there is a topic orders again"),
+        refused.err.contains("a new topic orders exists"),
         "{refused:?}"
     );
     let id = site.trash()["topics"][0]["id"].as_str().unwrap().to_owned();

@@ -114,7 +114,7 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
     let cases = [
         (
             "sasl.enabled.mechanisms=OAUTHBEARER",
-            "sasl.oauthbearer.jwks.endpoint.url: required for OAUTHBEARER",
+            "sasl.oauthbearer.jwks.endpoint.url: OAUTHBEARER needs it",
         ),
         (
             "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:keys",
@@ -122,11 +122,11 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
         ),
         (
             "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=OAuthBearerLoginModule required keysOfPlugin=a;",
-            "required for OAUTHBEARER",
+            "OAUTHBEARER needs it",
         ),
         (
             "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=OAuthBearerLoginModule required oauth.check.issuer=no;",
-            "required for OAUTHBEARER",
+            "OAUTHBEARER needs it",
         ),
         (
             "sasl.enabled.mechanisms=PLAIN\nsasl.server.callback.handler.class=my.Ldap",

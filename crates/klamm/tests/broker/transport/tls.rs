@@ -134,7 +134,7 @@ fn a_node_with_peers_does_not_start_with_a_certificate_for_one_use() {
         controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2";
     assert_does_not_start(
         site.single_node("SSL", settings),
-        "as clients, but its extended key usage lacks serverAuth",
+        "server and client, but its extended key usage lacks serverAuth",
     );
 }
 

@@ -15,7 +15,7 @@ use crate::{assert_says, connect, outcome, with};
 const REFUSED_HERE: [(&str, &str); 9] = [
     (
         "by-rsa1024.pem",
-        "its authority \"CN=by-rsa1024-ca\" is refused: its RSA key has 1024 bits",
+        "its CA \"CN=by-rsa1024-ca\" was rejected: its RSA key has 1024 bits",
     ),
     (
         "key-rsa1024.pem",
@@ -23,7 +23,7 @@ const REFUSED_HERE: [(&str, &str); 9] = [
     ),
     (
         "middle-sha1.pem",
-        "is refused: it is signed with SHA-1, which is too weak",
+        "was rejected: it is signed with SHA-1, which is too weak",
     ),
     (
         "p256-sha1.pem",

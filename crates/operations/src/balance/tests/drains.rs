@@ -40,7 +40,7 @@ fn a_replica_goes_where_there_is_room_or_is_named() {
         volume(&mut picture, broker, 0).total = 104 * MIB;
     }
     let obstacle = &drain(&picture, options, 0).1.obstacles[0];
-    assert!(obstacle.contains("below 94 %") && !obstacle.contains("disk.max.percent"));
+    assert!(obstacle.contains("limit of 94 %") && !obstacle.contains("disk.max.percent"));
 }
 
 #[test]

@@ -176,7 +176,7 @@ records:
             ("connectors: {a: {topics: b}}", "needs connector.class"),
             (
                 "connectors: {a: {connector.class: c, name: b}}",
-                "the name b",
+                "a different name, b",
             ),
         ] {
             let error = parse(text).unwrap_err().to_string();

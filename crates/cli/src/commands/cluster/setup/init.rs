@@ -137,6 +137,7 @@ impl Init {
             let path = self.bundle_path(&bundle.machine.host);
             files::write(&path, OWNER_ONLY, &plan::to_json(bundle)?)?;
         }
+        self.remove_former_bundles(&plan)?;
         self.write_client_files(&plan, &secrets)?;
         self.report(&plan)
     }
@@ -298,7 +299,11 @@ impl Init {
         // An existing profile keeps its credentials and any settings that its user has added.
         let mut profile = if Profile::path(&plan.name)?.exists() {
             let brokers = Profile::named(&plan.name)?.brokers().to_owned();
-            if !plan.bootstrap_servers().starts_with(&brokers) {
+            let own = plan.bootstrap_servers();
+            if !brokers
+                .split(',')
+                .any(|broker| own.split(',').any(|own| own == broker))
+            {
                 return Ok(());
             }
             Draft::of_stored(&plan.name)?
@@ -318,6 +323,24 @@ impl Init {
             profile.set("klamm.connect.url", url)?;
         }
         profile.store(&plan.name).map(drop)
+    }
+
+    /// The bundle of a machine that has left the plan still holds a valid key.
+    fn remove_former_bundles(&self, plan: &Plan) -> Result<(), Failure> {
+        let directory = self.directory.join("bundles");
+        let what = || format!("cannot update {}", directory.display());
+        for entry in fs::read_dir(&directory).context(what)? {
+            let path = entry.context(what)?.path();
+            let text = secrets::read(&path).unwrap_or_default();
+            // A file under another name is the user's own copy.
+            if let Ok(Bundle { machine, .. }) = plan::from_json(&text, "")
+                && path == self.bundle_path(&machine.host)
+                && !plan.machines.iter().any(|kept| kept.host == machine.host)
+            {
+                fs::remove_file(&path).context(what)?;
+            }
+        }
+        Ok(())
     }
 
     fn bundle_path(&self, host: &str) -> PathBuf {

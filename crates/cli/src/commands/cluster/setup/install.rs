@@ -124,11 +124,7 @@ impl Install {
     fn program(&self) -> Result<String, Failure> {
         let path = std::env::current_exe().context(|| "cannot find this program".to_owned())?;
         let text = path.to_string_lossy().into_owned();
-        // The units' sandbox hides these directories.
-        let is_hidden = ["/home", "/root", "/tmp", "/var/tmp"]
-            .iter()
-            .any(|hidden| path.starts_with(hidden));
-        if self.uses_systemd() && (is_hidden || plain_text(&text).is_err()) {
+        if self.uses_systemd() && (is_hidden(&path) || plain_text(&text).is_err()) {
             return Err(Failure::new(format!(
                 "systemd cannot run {text}; copy it to /usr/local/bin, and run it from there"
             )));
@@ -136,9 +132,27 @@ impl Install {
         Ok(text)
     }
 
+    fn check_visible(&self, directories: &[String]) -> Result<(), Failure> {
+        match directories
+            .iter()
+            .find(|directory| is_hidden(directory.as_ref()))
+        {
+            Some(directory) if self.uses_systemd() => Err(Failure::new(format!(
+                "the systemd unit's sandbox hides {directory}; use a directory outside /home, /root, /tmp and /var/tmp"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     fn path(&self, absolute: &str) -> String {
         format!("{}{absolute}", self.prefix.as_deref().unwrap_or_default())
     }
+}
+
+/// Whether the units' sandbox hides a path.
+fn is_hidden(path: &Path) -> bool {
+    let hidden = ["/home", "/root", "/tmp", "/var/tmp"];
+    hidden.iter().any(|hidden| path.starts_with(hidden))
 }
 
 impl<'i> Installer<'i> {
@@ -214,8 +228,8 @@ impl<'i> Installer<'i> {
         if !config.log_dirs.contains(&config.metadata_log_dir) {
             directories.push(text_of(&config.metadata_log_dir));
         }
-        let needs_format =
-            self.needs_format(node, &directories, &config.metadata_log_dir, is_configured)?;
+        self.options.check_visible(&directories)?;
+        let needs_format = self.needs_format(node, &directories, is_configured)?;
 
         // The trust store comes first, since a node accepts only a new certificate that it trusts.
         let owner = self.owner(None)?;
@@ -282,13 +296,13 @@ impl<'i> Installer<'i> {
         &self,
         node: &Node,
         directories: &[String],
-        metadata_directory: &Path,
         is_configured: bool,
     ) -> Result<bool, Failure> {
         let own = DiskIdentity {
             cluster_id: self.bundle.plan.cluster_id.clone(),
             node_id: node.id.to_string(),
         };
+        let mut unformatted = None;
         for directory in directories {
             let contents = match disks::identity_of(directory.as_ref())? {
                 Some(other) if other != own => {
@@ -298,21 +312,26 @@ impl<'i> Installer<'i> {
                     )
                 }
                 None if !is_empty(directory.as_ref()) => "other files".to_owned(),
-                _ => continue,
+                None => {
+                    unformatted.get_or_insert(directory);
+                    continue;
+                }
+                Some(_) => continue,
             };
             return Err(Failure::new(format!(
                 "{directory} contains {contents}; a new data directory must be empty"
             )));
         }
 
-        let is_unformatted = disks::identity_of(metadata_directory)?.is_none();
-        if is_unformatted && is_configured && !self.options.new_disk {
+        if let Some(directory) = unformatted
+            && is_configured
+            && !self.options.new_disk
+        {
             return Err(Failure::new(format!(
-                "this node's data is missing from {}; mount its volume, or pass --new-disk if the data is lost",
-                metadata_directory.display()
+                "this node's data is missing from {directory}; mount its volume, or pass --new-disk if the data is lost"
             )));
         }
-        Ok(is_unformatted)
+        Ok(unformatted.is_some())
     }
 
     /// The packages bring a configuration for a single node. It is kept under another name.
@@ -394,6 +413,7 @@ impl<'i> Installer<'i> {
     }
 
     fn install_unit(&mut self, unit: &Unit<'_>, has_new_disk: bool) -> Result<(), Failure> {
+        self.options.check_visible(unit.data_directories)?;
         let name = units::name_of(unit.service);
         let path = self.unit_path(unit);
         let text = unit.text();

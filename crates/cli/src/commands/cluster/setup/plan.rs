@@ -13,6 +13,7 @@ use crate::terminal::failure::{Context, Failure};
 /// The version of the stored plan and of bundles.
 pub(super) const FORMAT: u32 = 1;
 pub(super) const REPLICATION_FACTOR: usize = 3;
+const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(super) struct Plan {
@@ -241,6 +242,12 @@ impl Plan {
 
         let mut ports = BTreeSet::new();
         for port in Port::value_variants().iter().map(|port| self.port(*port)) {
+            if port < UNPRIVILEGED_PORT_MIN {
+                return Err(Failure::usage(format!(
+                    "the units run without privileges, so they cannot listen on port {port}; \
+                     choose one from {UNPRIVILEGED_PORT_MIN} on"
+                )));
+            }
             if !ports.insert(port) {
                 return Err(Failure::usage(format!(
                     "port {port} is used twice; change one of them with --port"
