@@ -77,7 +77,7 @@ def records_by_fields(walk: Walk) -> None:
     expect(page.locator("#progress")).to_contain_text("2 shown, all 401 offsets searched")
     expect(page.locator("a.record")).to_have_count(2)
     expect(page.locator("#records .empty, [rel=next]")).to_have_count(0)
-    walk.visit([("bad-condition", "/topics/sales?filter=" + quote(MARKUP), "not understood at character")])
+    walk.visit([("bad-condition", "/topics/sales?filter=" + quote(MARKUP), "invalid at character")])
 
 
 def change_events(walk: Walk) -> None:

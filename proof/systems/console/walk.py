@@ -43,7 +43,7 @@ PAGES = [
     ("transactions", "/transactions", "Ongoing"),
     ("transaction", "/transactions/checkout-1", "refunds"),
     ("connectors", "/connectors", "1 failed task"),
-    ("connector", "/connectors/archive", "Error of task 0"),
+    ("connector", "/connectors/archive", "Error in task 0"),
     ("acls", "/acls", ODD_NAME_SHOWN),
     ("users", "/users", "No SCRAM users"),
     ("quorum", "/quorum", "Caught up"),
