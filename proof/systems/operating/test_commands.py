@@ -70,7 +70,9 @@ class Definitions(Case):
 
         (self.folder / "less.yaml").write_text("topics: {orders: {settings: {retention.ms: 1h}}}")
         status, shown = self.at_terminal("klamm apply less.yaml --prune --execute", "[y/N]", "n\n")
-        self.assertTrue(status == 1 and "will retain fewer records" in shown and "payments is deleted" in shown, shown)
+        self.assertTrue(
+            status == 1 and "will retain fewer records" in shown and "payments will be deleted" in shown, shown
+        )
         self.assertIn("payments", self.sh("klamm topic list"))
         self.sh("klamm apply less.yaml --prune --execute")
         self.assertEqual([it["name"] for it in json.loads(self.sh("klamm topic list --json"))], ["_schemas", "orders"])
