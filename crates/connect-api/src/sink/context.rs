@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use klamm_client::{Admin, GroupOffset, TopicPartition};
+use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Offsets, lost_starts};
 use crate::connector_events::ConnectorEvents;
 use crate::wording::{at_offset, record_cannot_be};
-use crate::{Error, SinkRecord, Warnings};
+use crate::{Context, Error, SinkRecord, Warnings};
 
 /// Connect's side of a sink connector. Cheap to clone.
 #[derive(Clone, Default)]
@@ -48,8 +48,16 @@ pub struct SinkTaskContext {
     connector: Arc<str>,
     task: usize,
     warnings: Warnings,
-    /// It shares the consumer's connections. `None` while there is no consumer.
-    admin: Arc<Mutex<Option<Admin>>>,
+    /// `None` while there is no consumer.
+    group: Arc<Mutex<Option<GroupClient>>>,
+    offset_metadata: Arc<Mutex<&'static str>>,
+}
+
+/// The task's consumer group, and an admin client that shares the consumer's connections.
+#[derive(Clone)]
+struct GroupClient {
+    id: String,
+    admin: Admin,
 }
 
 /// A task's requests to its consumer. The worker carries them out after each call of the task.
@@ -68,8 +76,6 @@ pub struct Wishes {
     pub positions: Offsets,
     pub high_watermarks: Offsets,
     pub facts: Option<serde_json::Value>,
-    /// The metadata that is committed with each offset.
-    pub offset_metadata: &'static str,
     /// `None` without a worker. It is closed between the calls of `put`.
     pub questions: Option<mpsc::UnboundedSender<Question>>,
 }
@@ -81,15 +87,8 @@ pub enum Question {
     Assignment(oneshot::Sender<Result<(), Error>>),
     /// See [`SinkTaskContext::end_offset`].
     End(TopicPartition, oneshot::Sender<Result<i64, Error>>),
-    /// See [`SinkTaskContext::start_offset`].
-    Start(TopicPartition, oneshot::Sender<Result<i64, Error>>),
     /// See [`SinkTaskContext::committed_offsets`].
     Committed(Vec<TopicPartition>, oneshot::Sender<Result<Offsets, Error>>),
-    /// See [`SinkTaskContext::committed_offset`].
-    CommittedOffset(
-        TopicPartition,
-        oneshot::Sender<Result<Option<GroupOffset>, Error>>,
-    ),
     /// See [`SinkTaskContext::epoch_ends`].
     EpochEnds(
         BTreeMap<TopicPartition, i32>,
@@ -113,7 +112,8 @@ impl SinkTaskContext {
             connector: connector.into(),
             task,
             warnings: Warnings::default(),
-            admin: Arc::default(),
+            group: Arc::default(),
+            offset_metadata: Arc::default(),
         }
     }
 
@@ -229,28 +229,52 @@ impl SinkTaskContext {
             .await
     }
 
-    /// Like [`end_offset`](Self::end_offset), for the partition's log start offset.
+    /// Returns a partition's log start offset; `None` in a [detached](Self::detached) context.
     #[doc(hidden)]
     pub async fn start_offset(&self, partition: &TopicPartition) -> Result<Option<i64>, Error> {
-        self.ask(|reply| Question::Start(partition.clone(), reply))
+        let Some(group) = self.group.lock().clone() else {
+            return Ok(None);
+        };
+        let failed = format!("could not look up the start offset of {partition}");
+        let specs = BTreeMap::from([(partition.clone(), OffsetSpec::Earliest)]);
+        let listed = group
+            .admin
+            .list_offsets(&specs, IsolationLevel::ReadUncommitted)
             .await
+            .retriable(&failed)?;
+        listed
+            .into_iter()
+            .find_map(|(_, listed)| listed.ok()?.offset)
+            .ok_or_else(|| Error::retriable(failed))
+            .map(Some)
     }
 
     /// Sets the metadata that the worker commits with each offset.
     #[doc(hidden)]
     pub fn set_offset_metadata(&self, metadata: &'static str) {
-        self.wishes.lock().offset_metadata = metadata;
+        *self.offset_metadata.lock() = metadata;
     }
 
-    /// Asks for a partition's committed offset with its metadata. It works only within `put`.
+    #[doc(hidden)]
+    pub fn offset_metadata(&self) -> &'static str {
+        *self.offset_metadata.lock()
+    }
+
+    /// Returns a partition's committed offset with its metadata.
     #[doc(hidden)]
     pub async fn committed_offset(
         &self,
         partition: &TopicPartition,
     ) -> Result<Option<GroupOffset>, Error> {
-        self.ask(|reply| Question::CommittedOffset(partition.clone(), reply))
+        let Some(group) = self.group.lock().clone() else {
+            return Ok(None);
+        };
+        let mut offsets = group
+            .admin
+            .list_group_offsets(&group.id, Some(std::slice::from_ref(partition)))
             .await
-            .map(Option::flatten)
+            .retriable("could not look up the group's offset")?;
+        Ok(offsets.remove(partition))
     }
 
     /// Asks the group's coordinator for the offsets that the connector has committed. It works only within `put`,
@@ -285,16 +309,18 @@ impl SinkTaskContext {
     /// returns none before the task's partitions are opened, and in a [detached](Self::detached) context.
     #[doc(hidden)]
     pub async fn lost_starts(&self, partitions: &[TopicPartition]) -> Result<Offsets, Error> {
-        let admin = self.admin.lock().clone();
-        match admin {
-            Some(admin) if !partitions.is_empty() => lost_starts::find(&admin, partitions).await,
+        let group = self.group.lock().clone();
+        match group {
+            Some(group) if !partitions.is_empty() => {
+                lost_starts::find(&group.admin, partitions).await
+            }
             _ => Ok(Offsets::new()),
         }
     }
 
     #[doc(hidden)]
-    pub fn set_admin(&self, admin: Admin) {
-        *self.admin.lock() = Some(admin);
+    pub fn set_group(&self, id: String, admin: Admin) {
+        *self.group.lock() = Some(GroupClient { id, admin });
     }
 
     async fn ask<T>(

@@ -88,7 +88,8 @@ pub(super) async fn run(
 
     let clients = run.herder.clients(Some(&config));
     let mut consumer = clients.consumer_config(&format!("connector-consumer-{}", run.job))?;
-    consumer.group_id = Some(clients.sink_group(&run.job.connector)?);
+    let group_id = clients.sink_group(&run.job.connector)?;
+    consumer.group_id = Some(group_id.clone());
 
     let mut task = factory.start_task(settings, context.clone()).await?;
     // A task says during its start whether it stores offsets in its destination, so the consumer is made
@@ -106,7 +107,7 @@ pub(super) async fn run(
             return Err(error);
         }
     };
-    context.set_admin(consumer.admin());
+    context.set_group(group_id, consumer.admin());
 
     let mut sink = Sink {
         consumer,
@@ -461,7 +462,7 @@ impl Sink<'_> {
                 .is_some_and(|accepted| *offset <= *accepted)
         });
 
-        let metadata = self.context.wishes().lock().offset_metadata;
+        let metadata = self.context.offset_metadata();
         let described = |offset| GroupOffset {
             metadata: metadata.to_owned(),
             ..GroupOffset::new(offset)

@@ -1,6 +1,5 @@
 //! Answers a sink task's questions during `put`. They ask whether the task still has its
-//! partitions, where a partition starts or ends, where a leader epoch ends,
-//! what the group has committed, and how long
+//! partitions, where a partition or a leader epoch ends, what the group has committed, and how long
 //! a topic keeps its tombstones.
 //!
 //! All answers come from a broker. The consumer's own view is as old as the pause that the worker may just have
@@ -49,13 +48,6 @@ pub(super) async fn answer(
                         .collect()
                 })));
             }
-            Question::CommittedOffset(partition, reply) => {
-                let failed = "could not look up the group's offset";
-                let asking = consumer.committed(std::slice::from_ref(&partition));
-                let answer = timeout(patience, asking).await.retriable(failed);
-                let offsets = answer.and_then(|committed| committed.retriable(failed));
-                drop(reply.send(offsets.map(|all| all.into_iter().next().map(|(_, at)| at))));
-            }
             Question::EpochEnds(epochs, reply) => {
                 let answer = timeout(patience, epoch_ends(consumer, &epochs)).await;
                 drop(reply.send(answer.retriable(NO_EPOCH_ENDS).flatten()));
@@ -64,12 +56,8 @@ pub(super) async fn answer(
                 let answer = timeout(patience, tombstone_retention(consumer, &topic)).await;
                 drop(reply.send(answer.retriable(NO_SETTINGS).flatten()));
             }
-            Question::Start(partition, reply) => {
-                let start = look_up(consumer, &partition, OffsetSpec::Earliest, patience);
-                drop(reply.send(start.await));
-            }
             Question::End(partition, reply) => {
-                let end = look_up(consumer, &partition, OffsetSpec::Latest, patience);
+                let end = end_offset(consumer, &partition, patience);
                 drop(reply.send(end.await));
             }
         }
@@ -103,14 +91,13 @@ async fn confirm(consumer: &Consumer) -> Result<(), Error> {
     if is_member { Ok(()) } else { Err(lost()) }
 }
 
-async fn look_up(
+async fn end_offset(
     consumer: &Consumer,
     partition: &TopicPartition,
-    spec: OffsetSpec,
     patience: Duration,
 ) -> Result<i64, Error> {
     let failed = format!("could not look up the offsets of {partition}");
-    let specs = BTreeMap::from([(partition.clone(), spec)]);
+    let specs = BTreeMap::from([(partition.clone(), OffsetSpec::Latest)]);
     let listed = timeout(patience, consumer.list_offsets(&specs))
         .await
         .retriable(format!("the leader of {partition} is not responding"))?
