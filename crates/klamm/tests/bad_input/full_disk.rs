@@ -171,7 +171,7 @@ fn a_partition_that_gets_no_inode_makes_the_cluster_unhealthy() {
         "{err}"
     );
     let Run { out, .. } = broker.klamm(&["doctor"]);
-    assert!(out.contains("it refuses new partitions"), "{out}");
+    assert!(out.contains("is full: new partitions fail"), "{out}");
     fs::remove_dir_all(&ballast).unwrap();
     until("the cluster is healthy", || health().out == "healthy\n");
     assert_eq!(
