@@ -25,7 +25,7 @@ pub struct CopySearch {
     starts: BTreeMap<String, BTreeMap<Option<i32>, i64>>,
 }
 
-/// What a search may spend.
+/// The limits of one search.
 #[derive(Clone, Copy)]
 pub struct SearchBounds {
     /// The topics that are searched.

@@ -31,7 +31,7 @@ pub(super) enum Arrival {
     Imports(Vec<definitions::Change>),
 }
 
-/// What is known of the cluster's registry.
+/// The state of the target cluster's schema registry.
 pub(super) struct TargetRegistry {
     /// The partitions of its topic, if the cluster has that.
     pub(super) topic: Option<Vec<PartitionLeader>>,

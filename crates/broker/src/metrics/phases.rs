@@ -1,4 +1,4 @@
-//! Where requests spend their time, in Kafka's five phases.
+//! Request latency, split into Kafka's five phases.
 
 use std::time::Duration;
 

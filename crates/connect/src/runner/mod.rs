@@ -295,7 +295,7 @@ impl Run {
             {
                 Box::pin(self.report_stored_gaps(state)).await;
             } else if self.counters.source.gaps().is_some() {
-                // A paused capture goes on reporting, since its database retains more and more of its log.
+                // A paused capture keeps reporting, since its database retains more and more of its log.
                 let _ = timeout(GAP_CHECK_INTERVAL, self.orders.changed()).await;
             } else {
                 let _ = self.orders.changed().await;

@@ -35,7 +35,8 @@ async fn produce_through_kills(
     ]
     .concat();
     let producer = Producer::new(ProducerConfig::from_properties(properties).unwrap()).unwrap();
-    let (mut acknowledged, mut sent) = (AcknowledgedRecords::new(), 0);
+    let mut acknowledged = AcknowledgedRecords::new();
+    let mut sent = 0;
     for _ in 0..KILLS {
         let mut deliveries = Vec::new();
         for _ in 0..RECORDS_PER_LIFE * 2 {

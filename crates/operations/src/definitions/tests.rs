@@ -220,11 +220,9 @@ fn schemas_follow_their_references_and_keep_their_ids() {
         want,
         false,
     );
+    let conflict = "! subject m: id 7 belongs to a different schema, in subject x";
     assert!(
-        taken
-            .iter()
-            .any(|it| it
-                .starts_with("! subject m: id 7 belongs to a different schema, in subject x")),
+        taken.iter().any(|line| line.starts_with(conflict)),
         "{taken:?}"
     );
 }

@@ -116,7 +116,7 @@ struct Gap {
     is_doubt: bool,
 }
 
-/// What it takes to close a gap.
+/// The action that closes a gap.
 #[derive(Clone, Copy, PartialEq)]
 enum Remedy {
     Comparison,

@@ -28,7 +28,7 @@ pub(crate) struct Inspection {
 }
 
 impl Coverage {
-    /// Reports a check of the catalog. That goes on while the task is paused.
+    /// Reports a check of the catalog. These checks continue while the task is paused.
     #[cfg(feature = "postgres")]
     pub(crate) fn note_inspection(&self, inspection: Inspection) {
         let state = &mut *self.state();

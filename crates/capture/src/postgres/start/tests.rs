@@ -29,7 +29,7 @@ struct World {
     steps_left: Option<usize>,
 }
 
-/// What a start has concluded.
+/// The result of one start of the task.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     takes_snapshot: bool,

@@ -48,7 +48,7 @@ pub(in crate::runner) struct Comparison {
     next_slot: u64,
 }
 
-/// What a comparison needs to read its topic.
+/// Reads the topic for a comparison.
 pub(super) struct Loader {
     pub(super) order: SweepOrder,
     pub(super) pipeline: Arc<Pipeline>,

@@ -26,7 +26,7 @@ pub(super) struct Index {
     count: u64,
 }
 
-/// What the topic has under a key.
+/// The state of one key in the topic.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Entry {
     /// The last record before the mark has no row of the table.

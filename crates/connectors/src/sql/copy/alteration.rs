@@ -18,7 +18,7 @@ pub(super) struct Alteration<'a> {
     pub(super) comment: &'a (dyn Fn(&str) -> String + Sync),
 }
 
-/// What becomes of the values in a column that gets another type.
+/// The treatment of a column's values when its type changes.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Contents<'c> {
     /// They are converted, since that serves readers better than nulls until the source has resent the rows.

@@ -27,7 +27,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A quiet table is looked at this often, since someone may have dropped it.
 const EXAMINE_INTERVAL: Duration = Duration::from_secs(60);
-/// A migration that takes longer goes on in the background.
+/// A migration that takes longer continues in the background.
 const MIGRATION_WAIT: Duration = Duration::from_millis(250);
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
