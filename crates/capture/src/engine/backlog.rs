@@ -161,7 +161,10 @@ impl Backlog {
 
     /// Returns the job whose next chunk is due.
     pub(crate) fn current(&self) -> Option<&Job> {
-        self.jobs.front().filter(|_| !self.is_paused)
+        if self.is_paused {
+            return None;
+        }
+        self.jobs.front()
     }
 
     pub(crate) fn jobs(&self) -> impl Iterator<Item = &Job> {

@@ -85,7 +85,8 @@ impl Secrets {
         let has_vanished = |label: &String| columns.iter().all(|(other, _)| other != label);
         let vanished = known
             .iter()
-            .filter_map(|(label, hidden)| hidden.as_ref().filter(|_| has_vanished(label)));
+            .filter(|(label, _)| has_vanished(label))
+            .filter_map(|(_, hidden)| hidden.as_ref());
         // A new column may be any of the vanished ones, so it is held to the strictest of them.
         let vanished = vanished.min_by_key(|hidden| hidden.chars);
 

@@ -120,7 +120,10 @@ impl Spool {
     /// `None` unless the job's last chunk came from this spool.
     fn next_page(&self, job: &Job) -> Option<usize> {
         let (id, index) = job.after.first()?.1.split_once(':')?;
-        index.parse().ok().filter(|_| id == self.id)
+        if id != self.id {
+            return None;
+        }
+        index.parse().ok()
     }
 
     async fn page(&mut self, index: usize) -> std::io::Result<Page> {

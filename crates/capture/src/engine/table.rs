@@ -203,10 +203,11 @@ impl Table {
         let has_default = |place: &usize| {
             fields[*place].schema.is_optional() && fields[*place].schema.default_value().is_some()
         };
-        let defaults = (0..fields.len())
-            .filter(|_| common.may_replace_nulls)
-            .filter(has_default)
-            .collect();
+        let defaults = if common.may_replace_nulls {
+            (0..fields.len()).filter(has_default).collect()
+        } else {
+            Vec::new()
+        };
 
         let has_warned_of_default = AtomicBool::new(false);
         let topic = topic.into();
@@ -232,9 +233,10 @@ impl Table {
 
     /// Returns the condition of a job's query. Numbers fit only a whole table, so a numbered one has none.
     pub(crate) fn condition<'j>(&self, job: &'j Job) -> Option<&'j str> {
-        job.filter
-            .as_deref()
-            .filter(|_| !self.is_numbered() || job.is_description())
+        if self.is_numbered() && !job.is_description() {
+            return None;
+        }
+        job.filter.as_deref()
     }
 
     /// Sets the number of the next row, if the table [needs that](Self::is_numbered).

@@ -87,7 +87,11 @@ impl Timestamps {
         const SETTING: &str = "timestamp.handling.mode";
         // The text has the digits beyond microseconds too.
         let text = field.text();
-        let us = kind.micros(value).filter(|_| !text.ends_with("infinity"));
+        let us = if text.ends_with("infinity") {
+            None
+        } else {
+            kind.micros(value)
+        };
         let us = us.ok_or_else(|| {
             Error::data(format!(
                 "{text:.40} is not a valid MongoDB date; set {SETTING}=string"

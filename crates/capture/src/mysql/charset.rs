@@ -130,7 +130,10 @@ impl Characters {
             return None;
         };
         let index = (((a - 0x90) * 10 + b - 0x30) * 126 + c - 0x81) * 10 + d - 0x30;
-        char::from_u32(0x1_0000 + index).filter(|_| self.is_gb18030)
+        if !self.is_gb18030 {
+            return None;
+        }
+        char::from_u32(0x1_0000 + index)
     }
 }
 

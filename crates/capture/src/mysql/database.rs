@@ -355,7 +355,7 @@ impl<'c> Database<'c> {
             .collations
             .map(|(client, server)| (name(client), name(server)))
             .unwrap_or_default();
-        let client = client.filter(|_| !query.text.is_ascii());
+        let client = if query.text.is_ascii() { None } else { client };
         self.learn_charset(client.as_deref()).await?;
         let decoded = client.and_then(|name| self.charsets.get(&name)?.decode(query.text));
         let statement = decoded.unwrap_or_else(|| text(query.text));

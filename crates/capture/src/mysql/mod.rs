@@ -179,10 +179,13 @@ async fn prepare<'c>(
         .transpose()?
         .map(|position| Catalog::restore(position, definitions));
     // A copy that has given up its position keeps the definitions, since they tell which columns were hidden.
-    let kept = definitions
-        .filter(|_| stored.is_none() && common.coverage.is_copy())
-        .and_then(Position::from_offset)
-        .map(|position| Catalog::restore(position, definitions));
+    let kept = if stored.is_none() && common.coverage.is_copy() {
+        definitions
+            .and_then(Position::from_offset)
+            .map(|position| Catalog::restore(position, definitions))
+    } else {
+        None
+    };
     let last = stored.as_ref().or(kept.as_ref());
     let version = last.map_or(0, |(position, _)| position.catalog);
     let earlier = last

@@ -142,7 +142,10 @@ impl Position {
     pub(super) fn to_offset(&self) -> Map {
         let number = |number: u64| Some(Value::from(number as i64));
         let json = |is_empty: bool, json: serde_json::Result<String>| {
-            json.ok().filter(|_| !is_empty).map(Value::from)
+            if is_empty {
+                return None;
+            }
+            json.ok().map(Value::from)
         };
 
         let anchor = self.anchor.as_ref();

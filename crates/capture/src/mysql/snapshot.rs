@@ -305,10 +305,8 @@ impl Sender<'_> {
                     table.key_text(&rows, known, packet)
                 });
                 // A user's query has its own order. It gets an empty key, so a restart reads the table again.
-                self.position.snapshot_row = Some((
-                    name.clone(),
-                    key.filter(|_| own_query.is_none()).unwrap_or_default(),
-                ));
+                let key = if own_query.is_none() { key } else { None };
+                self.position.snapshot_row = Some((name.clone(), key.unwrap_or_default()));
                 let records = self.take();
                 // If the worker takes no records while a statement waits for the table, this fails to free the lock.
                 stall::send(self.outbox, records, blocking(self.capture, name)).await?;

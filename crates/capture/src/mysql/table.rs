@@ -89,8 +89,11 @@ impl Table {
 
         let is_portable = capture.common.coverage.type_fidelity(name)? == TypeFidelity::Portable;
         let native = |column: &super::definition::Column| {
+            if is_portable {
+                return None;
+            }
             let is_key = definition.key.iter().any(|name| column.is_named(name));
-            let text = native::type_text(column, is_key).filter(|_| !is_portable)?;
+            let text = native::type_text(column, is_key)?;
             Some((klamm_columns::native::MYSQL, text))
         };
         let described =

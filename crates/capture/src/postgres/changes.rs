@@ -353,10 +353,11 @@ impl<'c> Changes<'c> {
         let delivered = partial.map_or(0, |partial| partial.delivered(lsn));
 
         let followed = self.tables.get_mut(&id).ok_or_else(|| malformed(()))?;
-        let signal = new
-            .as_ref()
-            .filter(|_| followed.has_signals && op == Op::Create)
-            .cloned();
+        let signal = if followed.has_signals && op == Op::Create {
+            new.clone()
+        } else {
+            None
+        };
 
         let mut failure = None;
         if let Some(table) = &mut followed.table {
@@ -401,10 +402,10 @@ impl<'c> Changes<'c> {
             };
 
             // A stopped table cannot be stopped again, so its errors are dropped.
-            failure = outcome
-                .err()
-                .filter(|_| !followed.is_stopped)
-                .map(|error| (table.relation.name.clone(), error));
+            failure = match outcome {
+                Err(error) if !followed.is_stopped => Some((table.relation.name.clone(), error)),
+                _ => None,
+            };
             if self.push(lsn, delivered) {
                 self.chunks.touch(&keys);
             } else if self.is_delivered(transaction.commit_lsn, lsn) || delivered > 0 {
@@ -456,7 +457,11 @@ impl<'c> Changes<'c> {
             transaction: transaction.map(|open| open.id.into()),
             phase: Phase::Stream,
             previous_lsn: self.resume.previous_lsn,
-            upstream: self.upstream.as_ref().filter(|_| transaction.is_some()),
+            upstream: if transaction.is_some() {
+                self.upstream.as_ref()
+            } else {
+                None
+            },
         };
 
         // In the transaction's metadata, messages are counted under this name in place of a table's.
@@ -482,10 +487,11 @@ impl<'c> Changes<'c> {
         let time_us = self.transaction.map(|transaction| transaction.time_us);
         // Only Debezium's events show the previous commit, in `source.sequence`, so only they need it after a
         // restart.
-        let previous_lsn = self
-            .resume
-            .previous_lsn
-            .filter(|_| self.capture.is_debezium());
+        let previous_lsn = if self.capture.is_debezium() {
+            self.resume.previous_lsn
+        } else {
+            None
+        };
 
         let before = self.batch.len();
         for (index, record) in self.records.drain(..).enumerate() {

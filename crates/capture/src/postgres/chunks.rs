@@ -180,16 +180,14 @@ impl<'c> Chunks<'c> {
 
         // After a truncate, or without one of the key's columns, the changed rows cannot be found
         // in the chunk. It is then read again.
-        let key_indexes = self
-            .open
-            .as_ref()
-            .filter(|_| op != Op::Truncate)
-            .and_then(|open| {
-                open.key_names
-                    .iter()
-                    .map(|name| relation.place_of(name))
-                    .collect::<Option<Vec<_>>>()
-            });
+        let key_indexes = match &self.open {
+            Some(open) if op != Op::Truncate => open
+                .key_names
+                .iter()
+                .map(|name| relation.place_of(name))
+                .collect::<Option<Vec<_>>>(),
+            _ => None,
+        };
         let Some(key_indexes) = key_indexes else {
             self.open = None;
             return Vec::new();
@@ -608,7 +606,7 @@ async fn read_rows(
         (2 * *limit).min(capture.common.requests.chunk_rows)
     };
 
-    let last = rows.last().filter(|_| !is_last);
+    let last = if is_last { None } else { rows.last() };
     let after = last.map(|(key, _)| key_names.iter().cloned().zip(key.clone()).collect());
     Ok(Open::new(rows, key_names, after))
 }

@@ -19,7 +19,11 @@ pub(super) struct ColumnType {
 impl ColumnType {
     pub(super) fn new(column: &Column, capture: &Capture, fidelity: TypeFidelity) -> Self {
         let is_text = fidelity == TypeFidelity::Text;
-        let item = item_kind(column.type_id).filter(|_| !capture.types.has_text_arrays && !is_text);
+        let item = if capture.types.has_text_arrays || is_text {
+            None
+        } else {
+            item_kind(column.type_id)
+        };
         let Some(kind) = item.or(kind_of(column.type_id)) else {
             return Self {
                 kind: Kind::Text,

@@ -192,7 +192,10 @@ impl Changes<'_> {
 
     /// Returns when the next chunk is to be read, if there is one.
     pub(super) fn chunk_due(&self) -> Option<Instant> {
-        self.chunks.due().filter(|_| self.transaction.is_none())
+        if self.transaction.is_some() {
+            return None;
+        }
+        self.chunks.due()
     }
 
     pub(super) async fn read_chunk(&mut self) {

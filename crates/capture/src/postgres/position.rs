@@ -140,6 +140,14 @@ impl Resume {
             && matches!(text("messageType"), Some("INSERT" | "UPDATE" | "DELETE"));
         // One log entry may have several changes. An offset without their count stands for the first.
         let changes = number("lsn_events_processed").unwrap_or(1);
+        let partial = match number("txId") {
+            Some(id) if is_change => Some(Partial {
+                transaction: id as u32,
+                lsn,
+                changes,
+            }),
+            _ => None,
+        };
 
         Some(Self {
             // This position lies before all records of the next transaction, and `partial` skips the delivered ones.
@@ -151,11 +159,7 @@ impl Resume {
             },
             delivered: None,
             previous_lsn,
-            partial: number("txId").filter(|_| is_change).map(|id| Partial {
-                transaction: id as u32,
-                lsn,
-                changes,
-            }),
+            partial,
             debezium_lsn: Some(lsn).max(previous_lsn),
         })
     }

@@ -100,11 +100,10 @@ pub(super) async fn take(
     let is_same_order =
         stored.get("snapshot_order").and_then(Value::as_i64) == order.map(i64::from);
     let text = |name| {
-        stored
-            .get(name)
-            .and_then(Value::as_str)
-            .filter(|_| is_same_order)
-            .unwrap_or_default()
+        if !is_same_order {
+            return "";
+        }
+        stored.get(name).and_then(Value::as_str).unwrap_or_default()
     };
 
     let rank =
@@ -162,7 +161,11 @@ pub(super) async fn take(
         .pop();
     let next = next.ok_or_else(|| malformed(()))?;
     let session: i32 = next.text(1).parse().map_err(malformed)?;
-    let transaction = next.text(0).parse().ok().filter(|_| capture.is_debezium());
+    let transaction = if capture.is_debezium() {
+        next.text(0).parse().ok()
+    } else {
+        None
+    };
     let origin = Origin::of_snapshot(lsn, transaction, Phase::Snapshot);
     let mut snapshot = Snapshot {
         capture,
@@ -182,9 +185,11 @@ pub(super) async fn take(
     for (index, source) in sources.iter().enumerate() {
         let table = &snapshot.tables[index].0;
         let name = qualified(&source.relation.name);
-        let after: Option<Vec<String>> = serde_json::from_str(text("snapshot_key"))
-            .ok()
-            .filter(|_| name == text("snapshot_table"));
+        let after: Option<Vec<String>> = if name == text("snapshot_table") {
+            serde_json::from_str(text("snapshot_key")).ok()
+        } else {
+            None
+        };
 
         tracing::info!(target: "klamm_connectors::postgres::snapshot", "reading the existing rows of {name}");
         // A user's query has its own order, and a hidden key is not stored. Such a table starts

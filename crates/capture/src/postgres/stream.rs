@@ -74,7 +74,11 @@ impl<'c> Stream<'c> {
 
         loop {
             let has_room = self.changes.batch.has_room();
-            let chunk_due = self.changes.chunk_due().filter(|_| has_room);
+            let chunk_due = if has_room {
+                self.changes.chunk_due()
+            } else {
+                None
+            };
             tokio::select! {
                 biased;
                 _ = ticks.tick() => {

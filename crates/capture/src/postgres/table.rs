@@ -412,9 +412,12 @@ fn describe(
             capture,
             fidelity,
         );
-        let native = native::type_text(column, kind, description)
-            .filter(|_| fidelity != TypeFidelity::Portable)
-            .map(|text| (klamm_columns::native::POSTGRES, text));
+        let native = if fidelity == TypeFidelity::Portable {
+            None
+        } else {
+            native::type_text(column, kind, description)
+                .map(|text| (klamm_columns::native::POSTGRES, text))
+        };
         let schema = Some(kind.schema().set_optional(!is_key));
         return (
             Column {
@@ -485,7 +488,11 @@ fn primary_key(
     };
 
     // A table that was dropped keeps its last key.
-    let earlier = earlier.filter(|_| description.attributes.is_empty());
+    let earlier = if description.attributes.is_empty() {
+        earlier
+    } else {
+        None
+    };
     let earlier = earlier.map(|table| {
         Vec::from_iter(
             table

@@ -88,7 +88,7 @@ impl Types {
             let base = row.text(3).parse().ok().zip(row.text(4).parse().ok());
             let entry = CatalogType {
                 name: row.text(1).to_owned(),
-                base: base.filter(|_| row.text(2) == "d"),
+                base: if row.text(2) == "d" { base } else { None },
                 item: row.text(5).parse().ok(),
                 labels: (row.text(2) == "e")
                     .then(|| serde_json::from_str(row.text(6)).unwrap_or_default()),

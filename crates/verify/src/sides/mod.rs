@@ -167,7 +167,11 @@ impl Side {
 impl Login {
     /// Returns the password to send: the given one, or else that of the settings unless a URL replaces them.
     fn password<'a>(&'a self, settings: &'a Settings, setting: &str) -> Option<&'a str> {
-        let stored = settings.get(setting).filter(|_| self.url.is_none());
+        let stored = if self.url.is_none() {
+            settings.get(setting)
+        } else {
+            None
+        };
         self.password.as_ref().or(stored).map(String::as_str)
     }
 }

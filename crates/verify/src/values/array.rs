@@ -9,7 +9,8 @@ pub(super) fn parse(text: &str, item: &Kind) -> Option<Value> {
         return from_json(text, item, 0);
     }
     let mut rest = text;
-    list(&mut rest, item, 0).filter(|_| rest.is_empty())
+    let array = list(&mut rest, item, 0)?;
+    rest.is_empty().then_some(array)
 }
 
 /// Takes `{ELEMENT,…}` from the start of `rest`.

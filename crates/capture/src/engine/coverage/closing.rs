@@ -125,7 +125,10 @@ impl Coverage {
             .retain(|id, _| !ready.contains(id) && is_running(id));
         work.unnumbered.retain(is_running);
 
-        let order = closing.get(&dotted(job)).filter(|_| job.is_comparison())?;
+        if !job.is_comparison() {
+            return None;
+        }
+        let order = closing.get(&dotted(job))?;
         work.loading.get(&order.id).copied()
     }
 

@@ -193,7 +193,11 @@ impl Sent {
         }
 
         // Without ids, a rename looks like one dropped and one added column.
-        let unproven = renamed.or(added.first().copied().filter(|_| has_lost_column));
+        let unproven = if has_lost_column {
+            renamed.or(added.first().copied())
+        } else {
+            renamed
+        };
         if let Some(name) = unproven
             && self.lacks_ids
         {

@@ -218,11 +218,11 @@ impl Task<'_> {
         time: Timestamp,
     ) -> Result<(), Failure> {
         let name = Some(collection.full_name());
-        let last = self
-            .position
-            .copying_id
-            .as_deref()
-            .filter(|_| self.position.copying_collection == name);
+        let last = if self.position.copying_collection == name {
+            self.position.copying_id.as_deref()
+        } else {
+            None
+        };
         let mut last = last.map(decode_id).transpose()?;
 
         let mut find = rawdoc! {

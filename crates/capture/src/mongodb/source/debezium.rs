@@ -314,10 +314,10 @@ fn origin(source: &Source, change: &Change<'_>) -> Result<Value, Error> {
 
     // The session is named only for a change within a transaction.
     let number = field("txnNumber").and_then(|number| number.as_i64());
-    let session = field("lsid")
-        .filter(|_| number.is_some())
-        .map(|session| DOCUMENTS.text(session))
-        .transpose()?;
+    let session = match field("lsid") {
+        Some(session) if number.is_some() => Some(DOCUMENTS.text(session)?),
+        _ => None,
+    };
     let ord = change.time.increment as i32;
     values.extend([
         Value::from(collection),

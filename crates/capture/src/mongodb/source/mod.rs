@@ -209,10 +209,12 @@ impl Reader for Source {
 
         // Until a backlog is stored, it takes over the unfinished snapshots in an offset of Debezium.
         let stored_backlog = context.offset(&self.backlog_partition()).await?;
-        let backlog = Backlog::new(
-            stored_backlog.as_ref(),
-            stored.as_ref().filter(|_| stored_backlog.is_none()),
-        )?;
+        let fallback = if stored_backlog.is_none() {
+            stored.as_ref()
+        } else {
+            None
+        };
+        let backlog = Backlog::new(stored_backlog.as_ref(), fallback)?;
 
         let warnings = context.warnings().clone();
         let mut task = Task {

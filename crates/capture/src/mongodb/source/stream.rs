@@ -182,10 +182,9 @@ impl Task<'_> {
 
         // The batch's own token counts only if all its events were handled, and none is left in
         // fragments.
-        if let Some(token) = end
-            .filter(|_| outcome.is_ok() && fragments.is_empty())
-            .or(done)
-        {
+        let is_complete = outcome.is_ok() && fragments.is_empty();
+        let token = if is_complete { end.or(done) } else { done };
+        if let Some(token) = token {
             self.position.resume_token = Some(extended_json::write(token.into())?);
         }
         outcome

@@ -183,9 +183,11 @@ fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
             tokens.next()?;
         }
         let name = tokens.table()?;
-        let key = column::key_columns(tokens)
-            .filter(|_| is_unique)
-            .map(|columns| column::Key { index, columns });
+        let key = if is_unique {
+            column::key_columns(tokens).map(|columns| column::Key { index, columns })
+        } else {
+            None
+        };
         return Some(Statement::Alter {
             name,
             changes: Some(key.map(Change::AddKey).into_iter().collect()),
@@ -214,7 +216,10 @@ fn body(mut tokens: Tokens<'_>) -> Option<Body> {
     }
 
     let mut changes = Vec::new();
-    alter::options(tokens, &mut changes).filter(|()| !items.is_at(&["SELECT", "AS", "WITH"]))?;
+    alter::options(tokens, &mut changes)?;
+    if items.is_at(&["SELECT", "AS", "WITH"]) {
+        return None;
+    }
     for clause in items.list() {
         alter::add(clause, &mut changes)?;
     }

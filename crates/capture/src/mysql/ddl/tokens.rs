@@ -59,9 +59,10 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
             .is_some_and(|rest| !rest.starts_with(|c: char| c > ' '));
         // A versioned comment, as in `/*!80016 ... */`, holds SQL for servers from that version on. A server that has
         // skipped one blanks its `!` in the binlog, so the content of any other is read as SQL.
-        let versioned = text
-            .strip_prefix("/*!")
-            .or(text.strip_prefix("/*M!").filter(|_| session.is_mariadb));
+        let versioned = match text.strip_prefix("/*!") {
+            None if session.is_mariadb => text.strip_prefix("/*M!"),
+            versioned => versioned,
+        };
 
         if let Some(rest) = versioned {
             text = rest.trim_start_matches(|c: char| c.is_ascii_digit());

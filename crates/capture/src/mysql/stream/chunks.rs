@@ -404,11 +404,10 @@ impl Stream<'_> {
         Box::pin(self.store_deferrals()).await?;
 
         // A copy shows the failure in the table's state, and `None` clears it.
-        let failure = read
-            .as_ref()
-            .err()
-            .filter(|_| is_wanted)
-            .map(Error::to_string);
+        let failure = match &read {
+            Err(error) if is_wanted => Some(error.to_string()),
+            _ => None,
+        };
         coverage.note_failure(&job.table, failure.as_deref());
         match read {
             Ok(chunk) => {

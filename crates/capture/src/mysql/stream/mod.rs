@@ -294,7 +294,11 @@ impl<'c> Stream<'c> {
             Some(gtid) => gtid.to_string(),
             None => format!("file={},pos={}", self.log.place.file, event.start),
         };
-        let time_us = begin.time_us.filter(|_| begin.gtid.is_some());
+        let time_us = if begin.gtid.is_some() {
+            begin.time_us
+        } else {
+            None
+        };
         let delivered = self.position.partial.get(&id).cloned();
         self.transaction = Some(Transaction {
             id,
@@ -324,7 +328,11 @@ impl<'c> Stream<'c> {
         let place = &self.log.place;
         let is_inherited =
             self.position.place.file == place.file && self.position.place.pos == event.start;
-        let inherited = self.position.inherited.filter(|_| is_inherited);
+        let inherited = if is_inherited {
+            self.position.inherited
+        } else {
+            None
+        };
         let held = is_xa.then(|| {
             Held::new(FilePosition {
                 pos: event.start,

@@ -157,10 +157,12 @@ async fn decide(
 
     // Until a backlog is stored, it takes over the unfinished snapshots in an offset of Debezium.
     let stored_backlog = context.offset(&common.partition_of(Backlog::PART)).await?;
-    let mut backlog = Backlog::new(
-        stored_backlog.as_ref(),
-        offset.as_ref().filter(|_| stored_backlog.is_none()),
-    )?;
+    let fallback = if stored_backlog.is_none() {
+        offset.as_ref()
+    } else {
+        None
+    };
+    let mut backlog = Backlog::new(stored_backlog.as_ref(), fallback)?;
 
     // `resume` is `None` until the first snapshot is complete. An empty offset starts a snapshot from its beginning.
     let resume = offset.as_ref().and_then(Resume::from_offset);
