@@ -161,7 +161,7 @@ impl Fields {
             let is_key = key.is_some_and(|key| key.field_index(&field.name).is_some());
             list.push(Field {
                 name: field.name.clone(),
-                id: id.filter(|_| !is_key),
+                id: if is_key { None } else { id },
             });
         }
         Self { list, series, at }

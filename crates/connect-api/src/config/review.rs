@@ -116,9 +116,10 @@ pub struct Remark {
 pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Settings) -> Vec<Remark> {
     let rule_for = |name: &str| rules.iter().find(|rule| covers(rule.names, name));
     let is_of_converter = |name: &str| {
-        let aliases = settings
-            .get(CONVERTERS)
-            .filter(|_| defined.setting(CONVERTERS).is_some());
+        if defined.setting(CONVERTERS).is_none() {
+            return false;
+        }
+        let aliases = settings.get(CONVERTERS);
         let alias = name.split_once('.').map(|(alias, _)| alias);
         aliases.is_some_and(|aliases| {
             aliases

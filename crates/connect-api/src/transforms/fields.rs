@@ -41,10 +41,11 @@ impl Nulls {
     ) -> Result<Struct, Error> {
         let mut values = Vec::with_capacity(schema.fields().len());
         for (field, value) in old.schema().clone().fields().iter().zip(old.into_values()) {
-            let default = field
-                .schema
-                .default_value()
-                .filter(|_| self.takes_default && value.is_null());
+            let default = if self.takes_default && value.is_null() {
+                field.schema.default_value()
+            } else {
+                None
+            };
             let Some(value) = change(field, default.cloned().unwrap_or(value))? else {
                 continue;
             };

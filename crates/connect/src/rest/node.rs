@@ -64,9 +64,10 @@ impl NodeApi {
 
         // A worker is found only if the path has `SOURCE/TARGET`, so `path[2..]` exists. Of its routes, only those
         // that workers call on each other are served.
-        let herder = self
-            .herder(&path)
-            .filter(|_| routes::is_internal(&head.method, &path[2..]));
+        let herder = match self.herder(&path) {
+            Some(herder) if routes::is_internal(&head.method, &path[2..]) => Some(herder),
+            _ => None,
+        };
         // With the `sessioned` protocol the route's handler checks a signature, so the guard asks for no password.
         let is_signed = herder
             .as_ref()

@@ -127,10 +127,11 @@ async fn tombstone_retention(consumer: &Consumer, topic: &str) -> Result<Option<
             .as_deref()
     };
     let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    if !is_compacted {
+        return Ok(None);
+    }
     let retention_ms = value("delete.retention.ms").and_then(|ms| ms.parse().ok());
-    Ok(retention_ms
-        .filter(|_| is_compacted)
-        .map(Duration::from_millis))
+    Ok(retention_ms.map(Duration::from_millis))
 }
 
 /// Asks the leaders where these epochs end, by which a task detects a truncated log. A partition is left out if its

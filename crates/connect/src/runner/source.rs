@@ -248,12 +248,10 @@ impl Source<'_> {
         let in_flight = &self.writer.in_flight;
         // Without transactions, the oldest record's acknowledgement ends the wait, so that it is settled and makes
         // room. In a transaction, records stay in flight until the commit, so their count must not block the poll.
-        let oldest = OptionFuture::from(
-            in_flight
-                .front()
-                .filter(|_| is_plain)
-                .and_then(|record| record.delivery.clone()),
-        );
+        let oldest = OptionFuture::from(match in_flight.front() {
+            Some(record) if is_plain => record.delivery.clone(),
+            _ => None,
+        });
         let is_timed = self.has_uncommitted && self.transactions != Transactions::ByConnector;
 
         let polled = tokio::select! {

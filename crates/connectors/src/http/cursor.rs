@@ -91,7 +91,8 @@ impl Cursor {
         let is_full = self.page_size.is_some_and(|size| items.len() >= size);
 
         // These are the hashes for the next position. `is_new` still needs the old position, so that changes last.
-        let mut seen = self.seen.clone().filter(|_| is_unmoved).unwrap_or_default();
+        let kept = if is_unmoved { self.seen.clone() } else { None };
+        let mut seen = kept.unwrap_or_default();
         seen.extend(
             items
                 .iter()

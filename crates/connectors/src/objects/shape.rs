@@ -161,9 +161,8 @@ impl Shape {
             };
             done.push((name, shape));
         }
-        done.pop()
-            .filter(|_| done.is_empty())
-            .map(|(_, shape)| shape)
+        let (_, shape) = done.pop()?;
+        done.is_empty().then_some(shape)
     }
 
     /// A map with a schema has data for keys, so it is stored as JSON text.

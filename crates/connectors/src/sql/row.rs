@@ -255,7 +255,11 @@ impl Layout {
             name: self.name(name),
             literal: dialect.literal(field),
             column_type: dialect.column_type(field, is_key),
-            kind: field.schema.filter(|_| !is_unchanged).map(Kind::of_schema),
+            kind: if is_unchanged {
+                None
+            } else {
+                field.schema.map(Kind::of_schema)
+            },
             is_key,
             forms: Vec::new(),
             is_unchanged,
@@ -324,11 +328,12 @@ impl Layout {
         };
 
         // `as_ms` has a value for Connect's times. Debezium's are integers whose schema has a name.
-        let number = field
-            .value
-            .as_ms()
-            .filter(|_| self.dialect == Dialect::Sqlite)
-            .or(schema.name().and(field.value.as_i64()));
+        let stored_ms = if self.dialect == Dialect::Sqlite {
+            field.value.as_ms()
+        } else {
+            None
+        };
+        let number = stored_ms.or(schema.name().and(field.value.as_i64()));
         if let Some(number) = number {
             cell.forms.push((Holder::Integer, number.to_string()));
         }

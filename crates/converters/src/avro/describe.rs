@@ -242,9 +242,11 @@ impl Describer<'_> {
             let parameters = schema
                 .parameters_in_order()
                 .filter(|(name, _)| *name != FIELD_DEFAULT);
-            let default = schema
-                .default_value()
-                .filter(|_| !schema.parameters().contains_key(FIELD_DEFAULT));
+            let default = if schema.parameters().contains_key(FIELD_DEFAULT) {
+                None
+            } else {
+                schema.default_value()
+            };
             set("connect.doc", schema.documentation().map(Json::from));
             set("connect.version", schema.schema_version().map(Json::from));
             set(

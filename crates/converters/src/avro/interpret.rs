@@ -286,10 +286,13 @@ impl Interpreter<'_> {
             schema = schema.version(version);
         }
 
-        let parameters = properties
-            .get("connect.parameters")
-            .and_then(Json::as_object)
-            .filter(|_| has_metadata);
+        let parameters = if has_metadata {
+            properties
+                .get("connect.parameters")
+                .and_then(Json::as_object)
+        } else {
+            None
+        };
         // Attributes such as `avro.java.string` are kept as parameters, so that they can be written again.
         let of_avro = properties
             .iter()

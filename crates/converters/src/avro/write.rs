@@ -71,8 +71,10 @@ impl Encoder<'_> {
             (Kind::Enum { symbols, default }, Value::String(text)) => {
                 // An enum's default stands in for an unknown symbol only for a reader. A writer would lose data.
                 let find = |text: &String| symbols.iter().position(|symbol| symbol == text);
-                let index =
-                    find(text).or_else(|| find(default.as_ref().filter(|_| self.is_projection)?));
+                let index = match find(text) {
+                    None if self.is_projection => default.as_ref().and_then(find),
+                    index => index,
+                };
                 self.out.put_long(
                     index.ok_or_else(|| format!("it is not a symbol of {}", of.name))? as i64,
                 );

@@ -151,10 +151,9 @@ impl Decoder<'_> {
                 .find(|(known, _)| known == name)
                 .map(|(_, text)| *text)
         };
-        let (key, value) = part("key")
-            .zip(part("value"))
-            .filter(|_| members.len() == 2)
-            .ok_or("expected a key and a value")?;
+        let (Some(key), Some(value), 2) = (part("key"), part("value"), members.len()) else {
+            return Err("expected a key and a value".to_owned());
+        };
         Ok((
             self.any(inner(map.key_schema())?, key)?,
             self.any(inner(map.value_schema())?, value)?,

@@ -60,7 +60,11 @@ fn wrappers(schema: &Schema) -> Result<SchemaDescription, String> {
     let is_logical = LOGICAL_TYPES
         .iter()
         .any(|(name, ..)| schema.name() == Some(name));
-    let name = scalar(schema.kind()).filter(|_| !is_logical).map(wrapper);
+    let name = if is_logical {
+        None
+    } else {
+        scalar(schema.kind()).map(wrapper)
+    };
     let name = name.ok_or(
         "Protobuf supports an array, a map, a decimal or a time only as a field of a struct",
     )?;

@@ -151,7 +151,11 @@ impl Interpreter<'_> {
             );
         }
 
-        let index = oneof.path().last().filter(|_| self.format.numbers_unions);
+        let index = if self.format.numbers_unions {
+            oneof.path().last()
+        } else {
+            None
+        };
         Ok((
             index.map_or(oneof.name().to_owned(), |index| {
                 format!("{}_{index}", oneof.name())

@@ -104,8 +104,11 @@ pub(super) fn value(
             let civil = ms
                 .map(civil_from_ms)
                 .map(|date| (date.year, i64::from(date.month), i64::from(date.day)));
-            ms.filter(|_| civil == Some((year, month, day)))
-                .map(Value::Date)
+            if civil == Some((year, month, day)) {
+                ms.map(Value::Date)
+            } else {
+                None
+            }
         }
         Some(TIME) => {
             let is_valid =

@@ -298,9 +298,10 @@ fn namesake(file: &FileDescriptor, name: &str) -> Result<MessageDescriptor, Stri
             .find(|message| message.name() == split(name).1)
     };
     let sole = || {
-        file.messages()
-            .next()
-            .filter(|_| file.messages().len() == 1)
+        if file.messages().len() != 1 {
+            return None;
+        }
+        file.messages().next()
     };
     same.or_else(similar)
         .or_else(sole)

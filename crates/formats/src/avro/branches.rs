@@ -87,9 +87,10 @@ impl Avro {
         let mut indexes = 0..branches.len();
         let of = |index: &usize| &self.types[branches[*index]];
         let mut similar = indexes.clone().filter(|index| is_named(of(index), name));
-        indexes
-            .find(|index| of(index).label() == name)
-            .or_else(|| similar.next().filter(|_| similar.next().is_none()))
+        indexes.find(|index| of(index).label() == name).or_else(|| {
+            let first = similar.next()?;
+            similar.next().is_none().then_some(first)
+        })
     }
 
     fn namesake<'v, 'g>(&self, branches: &[Id], value: &'v Given<'g>) -> Option<Candidate<'v, 'g>> {

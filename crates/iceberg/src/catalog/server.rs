@@ -96,7 +96,12 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
             // Each folder is a namespace of one level, so no namespace has children.
             let has_parent = form_urlencoded::parse(query.as_bytes())
                 .any(|(name, value)| name == "parent" && !value.is_empty());
-            json!({ "namespaces": namespaces.iter().filter(|_| !has_parent).map(|namespace| [namespace]).collect::<Vec<_>>() })
+            let children = if has_parent {
+                Vec::new()
+            } else {
+                namespaces.iter().map(|namespace| [namespace]).collect()
+            };
+            json!({ "namespaces": children })
         }
         ["v1", "namespaces", namespace, ref rest @ ..]
             if namespaces.iter().any(|known| known == namespace) =>

@@ -133,8 +133,8 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
     };
     // A time with digits finer than microseconds does not fit.
     let micros = || {
-        kind.micros(value)
-            .filter(|_| finer_digits(value).is_empty())
+        let us = kind.micros(value)?;
+        finer_digits(value).is_empty().then_some(us)
     };
 
     let number = match (of, kind) {
@@ -150,7 +150,10 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
         (Primitive::Time, Kind::Time) => {
             // `parse_time` would lose the sign of `-00:30:00`.
             let us = value.as_str().map_or_else(micros, |text| {
-                parse_time(text).filter(|_| !text.starts_with('-'))
+                if text.starts_with('-') {
+                    return None;
+                }
+                parse_time(text)
             });
             us.filter(|us| (0..DAY_US).contains(us) && finer_digits(value).is_empty())?
         }
@@ -212,9 +215,9 @@ pub(super) fn double(scalar: Scalar<'_>) -> Option<f64> {
         Scalar::Digits(digits) => {
             let is_short = digits.len() <= f64::DIGITS as usize
                 && !digits.bytes().any(|byte| byte | 0x20 == b'e');
-            digits.parse().ok().filter(|_| {
-                is_short || Digits::parse(digits).is_some_and(|parsed| parsed.fits_f64())
-            })
+            let number = digits.parse().ok()?;
+            let fits = is_short || Digits::parse(digits).is_some_and(|parsed| parsed.fits_f64());
+            fits.then_some(number)
         }
         _ => None,
     }

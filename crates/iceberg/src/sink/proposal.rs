@@ -43,17 +43,18 @@ impl Proposal<'_> {
                     ..wanted
                 })
             };
-            let growing = self
-                .own_columns()
-                .ok()
-                .filter(|_| may_grow)
-                .and_then(|own| rescuing(own).ok());
+            let growing = if may_grow {
+                self.own_columns().and_then(rescuing).ok()
+            } else {
+                None
+            };
             // The last resort adds only the rescue column, which is not enough for a new table.
             growing
                 .or_else(|| {
-                    rescuing(NeededColumns::default())
-                        .ok()
-                        .filter(|_| !self.shape.schema.fields.is_empty())
+                    if self.shape.schema.fields.is_empty() {
+                        return None;
+                    }
+                    rescuing(NeededColumns::default()).ok()
                 })
                 .ok_or(error)
         })?;
@@ -79,10 +80,11 @@ impl Proposal<'_> {
             needs_rescue: false,
             is_event: self.change.is_event,
             // A copy's table has its definition before it gets a record.
-            fields: self
-                .change
-                .fields()
-                .filter(|_| self.settings.copy.is_none()),
+            fields: if self.settings.copy.is_none() {
+                self.change.fields()
+            } else {
+                None
+            },
         })
     }
 

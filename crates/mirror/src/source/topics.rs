@@ -313,12 +313,8 @@ impl Topics {
                 && entry.name != "klamm.replication.relay"
         });
         entries.into_iter().map(|entry| {
-            (
-                entry.name,
-                entry
-                    .value
-                    .filter(|_| self.copies_defaults || entry.source != ConfigSource::Default),
-            )
+            let is_copied = self.copies_defaults || entry.source != ConfigSource::Default;
+            (entry.name, if is_copied { entry.value } else { None })
         })
     }
 

@@ -225,12 +225,12 @@ impl ComparisonState {
                 let event = event.map_err(|failure| failure.error)?;
 
                 let digest = self.digests.of_row(&event);
-                let entry = match digest.filter(|_| is_own(order, &event.value)) {
-                    Some(digest) => Entry::Row {
+                let entry = match digest {
+                    Some(digest) if is_own(order, &event.value) => Entry::Row {
                         digest,
                         offset: record.offset,
                     },
-                    None => Entry::Absent,
+                    _ => Entry::Absent,
                 };
                 self.with_index(|index| index.replace(key, entry))?;
             }

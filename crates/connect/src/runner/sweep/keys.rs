@@ -154,9 +154,10 @@ impl<'c> Census<'c> {
 
         let event = readable(self.pipeline.decode_value(&self.order.topic, record).await)?
             .map(|event| event.value);
-        let last = match (event, record.key.filter(|_| decoded.is_some())) {
+        let readable_key = if decoded.is_some() { record.key } else { None };
+        let last = match event {
             _ if record.value.is_none() => Last::Deleted,
-            (Some(event), readable_key) if is_own(self.order, &event) => {
+            Some(event) if is_own(self.order, &event) => {
                 match (event.field("op").and_then(Value::as_str), readable_key) {
                     // `t` is a truncation, which is about no single key, and `d` is a delete.
                     (Some("t"), _) => return Ok(()),

@@ -64,9 +64,8 @@ impl Scenario {
             text(&recorded["body"]["message"]).to_owned(),
         );
         // A column depends on the length of the work folder's path.
-        if let Some((start, rest)) = message
-            .rsplit_once("column: ")
-            .filter(|_| text(&request["body"]).contains(&self.marks["<dir>"]))
+        if let Some((start, rest)) = message.rsplit_once("column: ")
+            && text(&request["body"]).contains(&self.marks["<dir>"])
         {
             recorded["body"]["message"] = json!(format!(
                 "{start}column: <any>{}",

@@ -78,10 +78,8 @@ impl SinkTask for FlakyTask {
             if value.starts_with("fatal") {
                 return Err(Error::new("fatal value"));
             }
-            if let Some(reporter) = self
-                .context
-                .errant_records()
-                .filter(|_| value.starts_with("errant"))
+            if let Some(reporter) = self.context.errant_records()
+                && value.starts_with("errant")
             {
                 let inner = Error::of_class("java.lang.IllegalStateException", "inner");
                 reporter

@@ -58,7 +58,9 @@ impl SourceTask for Counting {
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
         tokio::time::sleep(Duration::from_millis(10)).await;
-        if let Some(transactions) = self.context.transactions().filter(|_| !self.has_aborted) {
+        if let Some(transactions) = self.context.transactions()
+            && !self.has_aborted
+        {
             self.has_aborted = true;
             transactions.abort();
             return Ok(self.record(-7));
@@ -67,10 +69,8 @@ impl SourceTask for Counting {
             .numbers
             .next()
             .unwrap_or_else(|| std::panic::resume_unwind(Box::new("on purpose")));
-        if let Some(transactions) = self
-            .context
-            .transactions()
-            .filter(|_| number % NUMBERS_PER_TRANSACTION == 0)
+        if let Some(transactions) = self.context.transactions()
+            && number % NUMBERS_PER_TRANSACTION == 0
         {
             transactions.commit();
         }

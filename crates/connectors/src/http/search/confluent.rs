@@ -284,7 +284,11 @@ impl ElasticsearchSink {
             (id(&record.key.value)?, Some(self.version(record)?))
         };
 
-        let schema = row.schema.filter(|_| uses_schema).cloned();
+        let schema = if uses_schema {
+            row.schema.cloned()
+        } else {
+            None
+        };
         Ok(Some(Action {
             index: self.index(&record.topic)?,
             id,

@@ -89,10 +89,12 @@ impl SearchSink {
     /// Returns the action for a record; `None` for a delete that names no document.
     fn action(&self, record: &SinkRecord) -> Result<Option<Action>, Error> {
         let index = expand(&self.index, &record.topic).to_lowercase();
-        let (id, operation, schema) = match (
-            Change::of(record),
-            key_text(record).filter(|_| !self.ignores_keys),
-        ) {
+        let key = if self.ignores_keys {
+            None
+        } else {
+            key_text(record)
+        };
+        let (id, operation, schema) = match (Change::of(record), key) {
             (Change::Put(row), key) => {
                 let place = || {
                     format!(
@@ -122,7 +124,11 @@ impl SearchSink {
             (Change::Truncate, _) => return Err(unsupported_truncate()),
         };
 
-        let schema = schema.filter(|_| !self.ignores_schemas).cloned();
+        let schema = if self.ignores_schemas {
+            None
+        } else {
+            schema.cloned()
+        };
         Ok(Some(Action {
             index,
             id,

@@ -100,7 +100,12 @@ async fn of_stored(
 ) -> Result<Course, Error> {
     let database = &mut target.sink.database;
     let tables = &stored.tables;
-    let Some(served) = tables.served.clone().filter(|_| !tables.is_changing) else {
+    let served = if tables.is_changing {
+        None
+    } else {
+        tables.served.clone()
+    };
+    let Some(served) = served else {
         return Ok(Course::Restart(Some(catalog::layout(
             table,
             UNKNOWN_SIGNATURE,

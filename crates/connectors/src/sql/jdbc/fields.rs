@@ -318,14 +318,17 @@ impl Fields {
         };
 
         // JDBC drivers store a time in SQLite as milliseconds.
-        let stored_ms = text
-            .parse::<i64>()
-            .ok()
-            .filter(|_| self.typing.dialect == Dialect::Sqlite);
+        let stored_ms = if self.typing.dialect == Dialect::Sqlite {
+            text.parse::<i64>().ok()
+        } else {
+            None
+        };
         // Connect's types have no value for PostgreSQL's infinite times.
         let micros = |kind: Kind| {
+            if text.ends_with("infinity") {
+                return None;
+            }
             kind.micros(&kind.parse(text)?)
-                .filter(|_| !text.ends_with("infinity"))
         };
 
         Some(match field {

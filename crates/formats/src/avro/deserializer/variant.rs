@@ -48,7 +48,13 @@ pub(super) fn of<'s>(
                     content: Some(source.child(&entry.node)),
                 })
             });
-            read.next().filter(|_| read.next().is_none())
+            if let Some(only) = read.next()
+                && read.next().is_none()
+            {
+                Some(only)
+            } else {
+                None
+            }
         }
         _ => None,
     };
