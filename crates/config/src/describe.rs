@@ -162,12 +162,14 @@ fn broker_entry(
     let mut synonyms = synonyms(layers, name, sensitive);
     synonyms.retain(|synonym| wanted(synonym.source));
 
-    let value = setting
-        .filter(|_| !sensitive)
-        .and_then(|setting| match text {
+    let value = if sensitive {
+        None
+    } else {
+        setting.and_then(|setting| match text {
             Some(text) => setting.parse(text).ok()?.to_text(),
             None => setting.default_value().to_text(),
-        });
+        })
+    };
 
     Entry {
         name: name.to_owned(),

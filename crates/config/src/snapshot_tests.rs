@@ -158,9 +158,11 @@ fn typed(scope: Scope, setting: &Setting, text: &str) -> Option<Vec<String>> {
                     .and_then(|config| config.shown(name)),
                 crate::RemoteConfig::new(&layers).shown(name),
                 SecurityConfig::for_listener(&layers, "A").shown(name),
-                SecurityConfig::texts(&layers, "A", None)
-                    .remove(name)
-                    .filter(|_| !setting.is_sensitive()),
+                if setting.is_sensitive() {
+                    None
+                } else {
+                    SecurityConfig::texts(&layers, "A", None).remove(name)
+                },
                 node_config::shown(&layers, name),
                 inheriting.and_then(|topic| TopicConfig::defaults(&layers).shown(topic.name)),
             ]

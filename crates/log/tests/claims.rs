@@ -65,7 +65,11 @@ fn the_copy_of_a_move_is_adopted_if_it_is_assigned_or_the_last_one() {
         let (disk, dirs) = moving();
         let dirs = restarted(&disk, dirs, &["/b"]);
         let claim = Claim {
-            directory: dirs.directories()[0].id().filter(|_| !is_alone),
+            directory: if is_alone {
+                None
+            } else {
+                dirs.directories()[0].id()
+            },
             is_alone,
             ..claim(0)
         };

@@ -143,9 +143,12 @@ impl Shape {
         Some(match &*text("type")? {
             "bytes" => {
                 // Bytes are a decimal only with that logical name and a usable scale.
-                let scale = member(schema, "parameters")
-                    .filter(|_| name == DECIMAL)
-                    .and_then(|parameters| scale(member(parameters, "scale")?));
+                let scale = if name == DECIMAL {
+                    member(schema, "parameters")
+                        .and_then(|parameters| scale(member(parameters, "scale")?))
+                } else {
+                    None
+                };
                 if scale.is_none() {
                     bytes.insert(holder.to_owned());
                 }

@@ -87,8 +87,10 @@ mod tests {
         for (before, after, expected) in [(4, 12, 4), (4, 6, 2), (3, 4, 1), (0, 5, 5)] {
             let modulus = common_modulus(before, after);
             assert_eq!(modulus, expected);
-            for hash in (0..100).filter(|_| before > 0) {
-                assert_eq!(hash % before % modulus, hash % after % modulus);
+            if before > 0 {
+                for hash in 0..100 {
+                    assert_eq!(hash % before % modulus, hash % after % modulus);
+                }
             }
         }
     }

@@ -336,8 +336,10 @@ async fn join_keys_of_two_schemas(repartitions: bool) -> Outcome<f64> {
         .to_stream()
         .to("out");
     let streams = Streams::start(builder.build()?, stage.config()).await?;
-    for _ in (0..KEYS).filter(|_| repartitions) {
-        timeout(PATIENCE, stage.out.recv()).await??;
+    if repartitions {
+        for _ in 0..KEYS {
+            timeout(PATIENCE, stage.out.recv()).await??;
+        }
     }
     let total = |name| {
         let metrics = streams.metrics().into_iter();

@@ -343,8 +343,10 @@ impl Case {
     async fn run(&self, is_live: bool, random: &mut Random) -> Outcome {
         let topics = ["clicks", "prices", "table"].map(|topic| (topic, self.partitions));
         let site = Site::with(&topics).await?;
-        for part in (0..PARTS).filter(|_| !is_live) {
-            self.send(&site, part).await?;
+        if !is_live {
+            for part in 0..PARTS {
+                self.send(&site, part).await?;
+            }
         }
 
         // A slow machine must not make an input look idle. The low limit makes the tasks wait for each

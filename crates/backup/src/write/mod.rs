@@ -233,9 +233,8 @@ impl Backup {
         // Retention waits while objects are missing. The draft only lists the objects that it no longer needs, and
         // `expire` deletes them once no kept manifest names them.
         let is_intact = self.check_objects(&mut draft).await?;
-        let horizon_ms = self
-            .due_horizon(&mut draft, before_ms, surveyed_ms)
-            .filter(|_| is_intact);
+        let due_horizon_ms = self.due_horizon(&mut draft, before_ms, surveyed_ms);
+        let horizon_ms = if is_intact { due_horizon_ms } else { None };
         if horizon_ms.is_some() || self.trust == Trust::None {
             self.ledger
                 .drop_unneeded(&mut draft, /* is_anew */ self.trust == Trust::None)

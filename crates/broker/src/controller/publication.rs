@@ -38,7 +38,12 @@ pub(super) async fn publish_all(
 
     loop {
         let receiving = publications.recv_many(&mut waiting, usize::MAX);
-        let count = match published.clone().filter(|_| publisher.is_unfinished()) {
+        let unfinished = if publisher.is_unfinished() {
+            published.clone()
+        } else {
+            None
+        };
+        let count = match unfinished {
             None => receiving.await,
             Some(image) => match timeout_at(retry_at, receiving).await {
                 Ok(count) => count,

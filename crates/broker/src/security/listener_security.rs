@@ -176,13 +176,18 @@ impl ListenerSecurity {
             None
         };
         let own_refusal = dialled.and_then(|tls| tls.acceptor.check_accepts(&tls.settings).err());
+        let own_scram_user = if protocol.has_sasl() {
+            ScramUser::of(&own)
+        } else {
+            None
+        };
         Ok(Self {
             protocol,
             tls,
             logins,
             outgoing,
             own_principal,
-            own_scram_user: ScramUser::of(&own).filter(|_| protocol.has_sasl()),
+            own_scram_user,
             own_refusal,
         })
     }

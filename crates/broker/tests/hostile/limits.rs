@@ -156,10 +156,13 @@ impl Run {
                     Extreme::Long(STRING_BYTES_MAX),
                     Extreme::Long(STRING_BYTES_MAX + 1),
                 ];
-                let extremes = of_arrays
-                    .into_iter()
-                    .filter(|_| is_array)
-                    .chain(of_text.into_iter().filter(|_| is_text));
+                let mut extremes = Vec::new();
+                if is_array {
+                    extremes.extend(of_arrays);
+                }
+                if is_text {
+                    extremes.extend(of_text);
+                }
                 for extreme in extremes {
                     self.sent += 1;
                     let (group, topic_id) = (&format!("g{}-", self.sent), self.topic_id);

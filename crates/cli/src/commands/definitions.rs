@@ -192,16 +192,20 @@ impl Parts {
         file.records.take_if(|_| !self.has(Part::Records));
     }
 
+    /// Returns the value if its part was selected.
+    fn selected<T>(&self, part: Part, value: Option<T>) -> Option<T> {
+        if self.has(part) { value } else { None }
+    }
+
     fn select(&self, all: Definitions) -> Definitions {
-        let has = |part| self.has(part);
         Definitions {
-            topics: all.topics.filter(|_| has(Part::Topics)),
-            brokers: all.brokers.filter(|_| has(Part::Brokers)),
-            groups: all.groups.filter(|_| has(Part::Groups)),
-            client_metrics: all.client_metrics.filter(|_| has(Part::ClientMetrics)),
-            acls: all.acls.filter(|_| has(Part::Acls)),
-            quotas: all.quotas.filter(|_| has(Part::Quotas)),
-            schemas: all.schemas.filter(|_| has(Part::Schemas)),
+            topics: self.selected(Part::Topics, all.topics),
+            brokers: self.selected(Part::Brokers, all.brokers),
+            groups: self.selected(Part::Groups, all.groups),
+            client_metrics: self.selected(Part::ClientMetrics, all.client_metrics),
+            acls: self.selected(Part::Acls, all.acls),
+            quotas: self.selected(Part::Quotas, all.quotas),
+            schemas: self.selected(Part::Schemas, all.schemas),
             unread: all.unread,
         }
     }

@@ -92,12 +92,8 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
 async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), Failure> {
     let pattern = flags.value("topic")?;
     let id = flags.value("topic-id")?;
-    let mut topics = matching(
-        admin,
-        pattern.filter(|_| id.is_none()),
-        !flags.has("exclude-internal"),
-    )
-    .await?;
+    let pattern = if id.is_none() { pattern } else { None };
+    let mut topics = matching(admin, pattern, !flags.has("exclude-internal")).await?;
     topics.retain(|topic| id.is_none_or(|id| topic.id.to_string() == id));
 
     let lacks_expected_topic = action != "list" && !flags.has("if-exists") && topics.is_empty();

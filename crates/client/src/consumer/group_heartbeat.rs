@@ -78,11 +78,11 @@ fn request<'b>(
         },
         subscribed_topic_names: names
             .map(|names| names.iter().map(|name| Cow::from(name.as_str())).collect()),
-        server_assignor: config
-            .group_remote_assignor
-            .as_deref()
-            .filter(|_| names.is_some())
-            .map(Into::into),
+        server_assignor: if names.is_some() {
+            config.group_remote_assignor.as_deref().map(Into::into)
+        } else {
+            None
+        },
         topic_partitions: beat
             .owned
             .as_ref()

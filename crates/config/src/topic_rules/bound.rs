@@ -40,7 +40,12 @@ impl Bound {
             return Ok(Self::Entries(entries));
         }
 
-        let Some((min, max)) = text.split_once(RANGE).filter(|_| is_number(setting)) else {
+        let range = if is_number(setting) {
+            text.split_once(RANGE)
+        } else {
+            None
+        };
+        let Some((min, max)) = range else {
             // Otherwise 86,400,000 would allow three small numbers.
             require(!is_number(setting) || !has_thousands(text), || {
                 "write numbers without commas, and put a space after the comma between two numbers"

@@ -120,7 +120,7 @@ impl Rule {
             "shown" => Some(Self::add_shown as _),
             _ => None,
         };
-        let add = add.filter(|_| is_made_of(name, "_-."));
+        let add = if is_made_of(name, "_-.") { add } else { None };
         let add = add.ok_or("expected NAME.topics, NAME.fields, NAME.only or NAME.shown")?;
 
         name.clone_into(&mut self.name);

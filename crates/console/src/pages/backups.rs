@@ -45,14 +45,15 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             @for backup in all.iter() {
                 @let state = backup.state(now_ms());
                 @let tone = if matches!(state, State::Ok | State::Copying) { Tone::Good } else { Tone::Bad };
+                // An older report lacks this time. Its newest point counts as whole if it has no problems.
+                @let whole_point_ms = backup.whole_point_ms.or(if backup.problems.is_empty() { backup.point_ms } else { None });
                 (section(&text::name(&backup.place), html! {
                     @for problem in backup.problems.iter().take(10) { p.notice.bad { (problem) } }
                     @for notice in backup.notices.iter().take(10) { p.notice.plain { (notice) } }
                     (facts(&[
                         ("State", &badge(tone, state.name())),
                         ("Restore point", &known(backup.point_ms, ago)),
-                        // An older report lacks this time. Its newest point counts as whole if it has no problems.
-                        ("Whole restore point", &known(backup.whole_point_ms.or(backup.point_ms.filter(|_| backup.problems.is_empty())), ago)),
+                        ("Whole restore point", &known(whole_point_ms, ago)),
                         ("Interval", &backup.interval_ms.map_or("once".to_owned(), duration)),
                         ("Topics", &count(backup.topics)),
                         ("Size", &size(backup.bytes as i64)),

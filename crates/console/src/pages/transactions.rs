@@ -87,10 +87,12 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
 
     // `abort` compares this time, so that it does not hit a later transaction of the same producer. Without a time
     // it could not tell them apart.
-    let began = transaction
-        .start_ms
-        .filter(|_| transaction.state == OPEN)
-        .map(|start_ms| form::hidden("began", &start_ms.to_string()));
+    let began = match transaction.start_ms {
+        Some(start_ms) if transaction.state == OPEN => {
+            Some(form::hidden("began", &start_ms.to_string()))
+        }
+        _ => None,
+    };
     let question = "This fences the producer, which then has to be restarted, and aborts its open transaction.";
     let actions = html! { @if let Some(began) = began { (form::confirm("abort", "Abort", question, began)) } };
     Ok(Page::new(

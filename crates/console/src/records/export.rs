@@ -157,7 +157,11 @@ impl Export {
         let pause = Instant::now() + FILTER_STEP;
         while !self.scan.is_done() && lines.len() < EXPORT_PIECE_BYTES && Instant::now() < pause {
             let next = timeout(STEP_TIMEOUT / 2, self.scan.next(&mut self.consumer)).await;
-            let next = next.ok().filter(|_| Instant::now() < self.deadline);
+            let next = if Instant::now() < self.deadline {
+                next.ok()
+            } else {
+                None
+            };
             let late =
                 || Problem::unavailable("The export took too long. Use klamm consume --filter.");
             if let Some((records, end)) = next.ok_or_else(late)?? {
@@ -238,11 +242,11 @@ impl Export {
 
     /// A page warns of records that are not decoded. A file cannot, and would lack a match or have empty cells.
     fn unread_field(&self, seen: &MaskedRecord<'_>, is_match: bool) -> Option<String> {
-        let columns = self
-            .query
-            .columns
-            .iter()
-            .filter(|_| is_match && self.format == Format::Csv);
+        let columns = if is_match && self.format == Format::Csv {
+            &self.query.columns[..]
+        } else {
+            &[]
+        };
         let mut paths = self
             .query
             .filter

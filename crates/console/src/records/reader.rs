@@ -117,9 +117,12 @@ impl Reader {
         // The mask is the set of rules that hide fields from this visitor. They may name tags, which are in the
         // schemas. A key that is hidden whole needs no schema.
         if !seen.mask.is_empty() {
-            let key_schema = self
-                .describe(key_payload.filter(|_| seen.mask.shows_key()), &mut seen.key)
-                .await;
+            let shown_key = if seen.mask.shows_key() {
+                key_payload
+            } else {
+                None
+            };
+            let key_schema = self.describe(shown_key, &mut seen.key).await;
             let value_schema = self.describe(value_payload, &mut seen.value).await;
             seen.hide(key_schema.as_ref(), value_schema.as_ref());
         }

@@ -184,7 +184,7 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
                         button #live type="button" title="Pause or resume updates" hidden {} (page.actions)
                     }
                 }
-                @if let Some(tabs) = tabs.filter(|_| !is_below) {
+                @if let (Some(tabs), false) = (tabs, is_below) {
                     nav.tabs aria-label="Pages of this section" {
                         @for (segment, label) in tabs.iter().filter(|(segment, _)| is_open(segment)) {
                             a href={ "/" (segment) } aria-current=[(*segment == first).then_some("page")] { (label) }

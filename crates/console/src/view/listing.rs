@@ -122,7 +122,7 @@ impl<'a, T> Listing<'a, T> {
             @for entry in &self.columns {
                 @let (class, label) = entry.column.class_and_label();
                 @let name = entry.order.as_ref().map(|(name, _)| *name);
-                @let direction = ascends.filter(|_| name == Some(chosen));
+                @let direction = if name == Some(chosen) { ascends } else { None };
                 th.(class).minor[entry.is_minor] scope="col"
                     aria-sort=[direction.map(|up| if up { "ascending" } else { "descending" })] {
                     @if let Some(name) = name {

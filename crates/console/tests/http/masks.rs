@@ -85,13 +85,13 @@ async fn no_address_gives_masked_data_away() {
             || path.contains("connector")
     };
     for (kind, path) in routes().into_iter().filter(|(_, path)| is_about_data(path)) {
+        if !matches!(kind, RouteKind::Page | RouteKind::Download) {
+            continue;
+        }
         let path = path
             .replace("{connector}", "archive")
             .replace("{partition}", "0");
-        for (topic, count) in TOPICS
-            .into_iter()
-            .filter(|_| matches!(kind, RouteKind::Page | RouteKind::Download))
-        {
+        for (topic, count) in TOPICS {
             let at = |offset: usize| {
                 path.replace("{topic}", topic)
                     .replace("{offset}", &offset.to_string())

@@ -476,7 +476,10 @@ impl Flow {
             return;
         };
         let id: &str = &response.member_id;
-        let Some(handle) = self.joins.get(&request.0).filter(|_| !id.is_empty()) else {
+        if id.is_empty() {
+            return;
+        }
+        let Some(handle) = self.joins.get(&request.0) else {
             return;
         };
         if !self.names.contains_key(id) {

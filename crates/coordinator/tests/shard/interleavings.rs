@@ -220,7 +220,11 @@ impl World {
         size: u8,
         events: &mut Vec<Event>,
     ) {
-        let instance = INSTANCES[client].filter(|_| version >= 5);
+        let instance = if version >= 5 {
+            INSTANCES[client]
+        } else {
+            None
+        };
         let offers: &[&str] = [&["a", "b"][..], &["b", "a"], &["b"]][protocols];
         let protocols = offers.iter().map(|name| JoinGroupRequestProtocol {
             name: (*name).into(),

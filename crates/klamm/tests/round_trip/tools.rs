@@ -301,8 +301,9 @@ struct SchemaTexts<'a> {
 
 impl SchemaTexts<'_> {
     fn describe(&mut self, data: &Option<Vec<u8>>, has_schema: bool) -> String {
-        let Some(data) = data.as_ref().filter(|_| has_schema) else {
-            return format!("{:?}", data.as_deref().map(String::from_utf8_lossy));
+        let data = match data {
+            Some(data) if has_schema => data,
+            _ => return format!("{:?}", data.as_deref().map(String::from_utf8_lossy)),
         };
         let id = u32::from_be_bytes(data[1..5].try_into().unwrap());
         let text = self.texts.entry(id).or_insert_with(|| {

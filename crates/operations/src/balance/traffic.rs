@@ -113,7 +113,12 @@ impl Gauge {
     fn with(self, bytes: u64, now: Instant) -> Self {
         let passed = now - self.at;
         // A log that has shrunk was cleaned, which hides how much was appended.
-        let Some(grown) = bytes.checked_sub(self.bytes).filter(|_| !passed.is_zero()) else {
+        let grown = if passed.is_zero() {
+            None
+        } else {
+            bytes.checked_sub(self.bytes)
+        };
+        let Some(grown) = grown else {
             return Self {
                 bytes,
                 at: now,

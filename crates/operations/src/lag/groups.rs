@@ -26,6 +26,10 @@ pub struct GroupLag {
 impl GroupLag {
     /// Returns the records that are left; `None` if the group's offsets or the end of a partition are unknown.
     pub fn records(&self) -> Option<i64> {
+        if self.error.is_some() {
+            return None;
+        }
+
         let begun = self
             .positions
             .iter()
@@ -33,7 +37,6 @@ impl GroupLag {
         begun
             .map(|position| position.lag)
             .try_fold(0i64, |sum, lag| Some(sum.saturating_add(lag?)))
-            .filter(|_| self.error.is_none())
     }
 
     /// Returns the age of the oldest record that is left, once [`GroupLag::measure_times`] has found it.

@@ -373,14 +373,11 @@ async fn one_setting(
     names: Vec<String>,
     setting: &'static str,
 ) -> Result<Settings, Error> {
-    let connection = admin
-        .connection(
-            names
-                .first()
-                .filter(|_| kind == BROKER)
-                .and_then(|id| id.parse().ok()),
-        )
-        .await?;
+    let broker_id = match names.first() {
+        Some(id) if kind == BROKER => id.parse().ok(),
+        _ => None,
+    };
+    let connection = admin.connection(broker_id).await?;
 
     let resources = names.into_iter().map(|name| DescribeConfigsResource {
         resource_type: kind,

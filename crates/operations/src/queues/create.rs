@@ -358,9 +358,8 @@ pub fn grow<'a>(admin: &'a Admin, queue: &'a Queue, partitions: i32) -> Operatio
         let mut done = Vec::new();
         // An ordinary topic may have the inbox's name.
         let has_inbox = queue.has_inbox(admin).await?;
-        let inbox = find_topic(admin, queue.inbox().name())
-            .await?
-            .filter(|_| has_inbox);
+        let inbox = find_topic(admin, queue.inbox().name()).await?;
+        let inbox = if has_inbox { inbox } else { None };
         // If the inbox has as many partitions as the topic, `schedules::create` grows both.
         let is_taken_along = inbox.is_some_and(|inbox| inbox.partitions.len() as i32 == count);
         if count < partitions && !is_taken_along {

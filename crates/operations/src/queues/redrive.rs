@@ -132,22 +132,24 @@ impl Redrive {
                 )]));
             }
 
-            for reader in readers.iter().filter(|_| !self.is_dry_run) {
-                let foreign = survey
-                    .foreign
-                    .as_ref()
-                    .filter(|(partition, _)| *partition == reader.partition);
-                let end = foreign.map_or(reader.end_offset, |(_, offset)| *offset);
-                redrive(
-                    producer,
-                    reader,
-                    reader.start_offset..end,
-                    &shape,
-                    &survey.sent,
-                )
-                .await?;
-                if foreign.is_some() {
-                    break;
+            if !self.is_dry_run {
+                for reader in &readers {
+                    let foreign = survey
+                        .foreign
+                        .as_ref()
+                        .filter(|(partition, _)| *partition == reader.partition);
+                    let end = foreign.map_or(reader.end_offset, |(_, offset)| *offset);
+                    redrive(
+                        producer,
+                        reader,
+                        reader.start_offset..end,
+                        &shape,
+                        &survey.sent,
+                    )
+                    .await?;
+                    if foreign.is_some() {
+                        break;
+                    }
                 }
             }
 

@@ -168,7 +168,10 @@ fn version_with_id<'a>(call: &Call<'a>) -> Result<Option<&'a Version>> {
         .iter()
         .find_map(|name| uses(name).find(|version| version.subject == *name));
     let takes_any = matches!(subject::split(&hint), (DEFAULT_CONTEXT, _) | (_, ""));
-    Ok(own.or_else(|| uses(&hint).next().filter(|_| takes_any)))
+    if own.is_none() && takes_any {
+        return Ok(uses(&hint).next());
+    }
+    Ok(own)
 }
 
 pub(super) fn by_guid(call: &Call<'_>) -> Result<Value> {

@@ -273,7 +273,8 @@ async fn encode(
 
     let schema = match (format, data.schema_id, data.schema_version, data.schema) {
         (Some(format), None, None, None) if format.schema_type().is_none() && !names_subject => {
-            let respelled = respelled(call, format, data.data.filter(|_| is_key))?;
+            let key = if is_key { data.data } else { None };
+            let respelled = respelled(call, format, key)?;
             let bytes = respelled
                 .as_deref()
                 .or(data.data)
@@ -327,7 +328,8 @@ async fn encode(
     };
     let found = wanted.find(call).await?;
 
-    let respelled = respelled(call, found.format, data.data.filter(|_| is_key))?;
+    let key = if is_key { data.data } else { None };
+    let respelled = respelled(call, found.format, key)?;
     let bytes = respelled
         .as_deref()
         .or(data.data)

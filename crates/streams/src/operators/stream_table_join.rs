@@ -307,14 +307,13 @@ where
 
     fn passes(&self, _: &Context<'_>, watermark: Watermark) -> i64 {
         let time = watermark.time;
-        let oldest = self
-            .slot
-            .as_ref()
-            .filter(|_| !watermark.is_idle)
-            .and_then(|(slot, ..)| match &*slot.contents.borrow() {
+        let oldest = match &self.slot {
+            Some((slot, ..)) if !watermark.is_idle => match &*slot.contents.borrow() {
                 Contents::Joins(buffer) => buffer.due(time).map(|(.., record)| record.timestamp),
                 _ => None,
-            });
+            },
+            _ => None,
+        };
         time.saturating_sub(self.grace_ms)
             .min(oldest.unwrap_or(i64::MAX))
     }

@@ -252,7 +252,10 @@ impl<K: 'static, R: 'static> Node for JoinMerge<K, R> {
         let old = flow.old::<R>();
         match (&self.output, flow.key::<K>()) {
             (Some(output), Some(key)) => output.put(context, flow, key, (new, old)),
-            _ => context.forward(flow.with_change(new, old.filter(|_| self.sends_old.is_on()))),
+            _ => {
+                let old = if self.sends_old.is_on() { old } else { None };
+                context.forward(flow.with_change(new, old))
+            }
         }
     }
 }

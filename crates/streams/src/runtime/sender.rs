@@ -282,14 +282,17 @@ impl Sender {
             Transaction::Uninitialized | Transaction::Ready => {}
         }
 
+        if self.transaction != Transaction::Open {
+            self.unsettled.clear();
+            return Ok(());
+        }
+
         let errors = self
             .unsettled
             .drain(..)
             .filter_map(|(delivery, _)| delivery.try_get()?.err());
-        let mut errors = errors
-            .map(StreamsError::from)
-            .filter(|_| self.transaction == Transaction::Open);
         errors
+            .map(StreamsError::from)
             .find(|error| !error.is_recoverable())
             .map_or(Ok(()), Err)
     }

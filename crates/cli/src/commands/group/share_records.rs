@@ -88,7 +88,11 @@ pub(crate) fn print_ranges(output: &mut Output, states: &States) -> Result<(), F
 pub(crate) fn as_json(states: &States) -> Value {
     let counts = counts(states);
     let ranges = unfinished(states).into_iter().map(|(partition, range)| {
-        let problem = states[partition].dead_letter_problem.as_ref();
+        let problem = if range.standing == Standing::Unwritten {
+            states[partition].dead_letter_problem.as_ref()
+        } else {
+            None
+        };
         json!({
             "topic": *partition.topic,
             "partition": partition.partition,
@@ -97,7 +101,7 @@ pub(crate) fn as_json(states: &States) -> Value {
             "state": name_of(range.standing),
             "deliveries": range.delivery_count,
             "wait_ms": range.wait_ms,
-            "problem": problem.filter(|_| range.standing == Standing::Unwritten),
+            "problem": problem,
         })
     });
     json!({

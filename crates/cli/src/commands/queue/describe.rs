@@ -112,9 +112,10 @@ pub(super) fn table<'a>(queues: impl Iterator<Item = (&'a Queue, &'a Jobs)>) -> 
                 .as_ref()
                 .map_or_else(none, |schedule| schedule.pending.to_string()),
             (jobs.dead + jobs.counts.unwritten).to_string(),
-            jobs.ready_age_ms
-                .filter(|_| jobs.counts.ready > 0)
-                .map_or_else(none, shown_duration),
+            match jobs.ready_age_ms {
+                Some(age_ms) if jobs.counts.ready > 0 => shown_duration(age_ms),
+                _ => none(),
+            },
         ]);
     }
     table

@@ -56,11 +56,10 @@ struct Queue {
 impl Queue {
     fn target(&self) -> String {
         let as_inbox = Inbox::named(&self.topic);
-        as_inbox
-            .usual_target()
-            .filter(|_| self.inbox.is_none())
-            .unwrap_or(&self.topic)
-            .to_owned()
+        match as_inbox.usual_target() {
+            Some(target) if self.inbox.is_none() => target.to_owned(),
+            _ => self.topic.clone(),
+        }
     }
 
     fn inbox(&self) -> Inbox {

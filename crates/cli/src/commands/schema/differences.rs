@@ -59,7 +59,13 @@ fn of_json(path: &str, old: Option<&Value>, new: Option<&Value>, found: &mut Vec
     }
     // Only two objects, or two lists of named items, are compared by their members. Anything else differs as a whole.
     let is_same_kind = old.map(Value::is_array) == new.map(Value::is_array);
-    let members_of = |value: Option<&Value>| value.and_then(members).filter(|_| is_same_kind);
+    let members_of = |value: Option<&Value>| {
+        if is_same_kind {
+            value.and_then(members)
+        } else {
+            None
+        }
+    };
     let (Some(before), Some(after)) = (members_of(old), members_of(new)) else {
         found.push(Difference {
             path: if path.is_empty() { "schema" } else { path }.to_owned(),

@@ -183,8 +183,10 @@ impl Site {
             let line = out
                 .lines()
                 .find(|line| parts.iter().all(|part| line.contains(part)));
-            let line = line.filter(|_| code == 1).map(str::to_owned);
-            line.ok_or(format!("{out}{err}"))
+            match line {
+                Some(line) if code == 1 => Ok(line.to_owned()),
+                _ => Err(format!("{out}{err}")),
+            }
         })
     }
 

@@ -138,7 +138,9 @@ pub(super) fn troubled(random: &mut Random) -> Picture {
             .replicas
             .iter_mut()
             .find(|it| Some(it.broker) != partition.leader);
-        if let Some(replica) = lagging.filter(|_| random.percent(3)) {
+        if let Some(replica) = lagging
+            && random.percent(3)
+        {
             replica.is_in_sync = false;
         }
     }

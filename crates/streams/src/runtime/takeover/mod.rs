@@ -124,9 +124,11 @@ pub(super) fn start_verifying_keys(stores: &TaskStores, inputs: &[Input], config
         let notes = inputs.iter().flat_map(|input| &input.committed_notes);
         let ranges = notes.filter_map(|notes| notes.verified_keys(name));
         // After an accepted change, the earlier keys need not fit this version.
-        let inherited = ranges
-            .max_by_key(|range| range.end)
-            .filter(|_| !is_change_allowed(config, store.spec.name()));
+        let inherited = if is_change_allowed(config, store.spec.name()) {
+            None
+        } else {
+            ranges.max_by_key(|range| range.end)
+        };
         store.verify_keys(inherited, config.is_exactly_once());
     }
 }

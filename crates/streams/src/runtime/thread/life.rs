@@ -172,8 +172,11 @@ impl Life<'_> {
     /// another instance has requested bypasses the handler.
     fn decide(&self, error: &StreamsError) -> FailureResponse {
         self.application.change(|board| board.failed_threads += 1);
-        let handler = self.application.config.failure_handler.as_ref();
-        let handler = handler.filter(|_| !matches!(error, StreamsError::ShutdownRequested(_)));
+        let handler = if matches!(error, StreamsError::ShutdownRequested(_)) {
+            None
+        } else {
+            self.application.config.failure_handler.as_ref()
+        };
         let mut response = handler.map(|handler| handler(error)).unwrap_or_default();
         if response == FailureResponse::ReplaceThread && error.refuses_version() {
             response = FailureResponse::ShutDownInstance;

@@ -243,9 +243,12 @@ impl StoreSlot {
             let _ = table.scan(Unbounded, Unbounded, /* backwards */ false, &mut test);
         }
 
-        let Some(mismatch) = mismatch.filter(|_| !outage::has_failure()) else {
+        let Some(mismatch) = mismatch else {
             return false;
         };
+        if outage::has_failure() {
+            return false;
+        }
         tracing::warn!(
             store = self.spec.name,
             %mismatch,
@@ -256,13 +259,11 @@ impl StoreSlot {
 
     /// Returns the damage that a read has found in the store's files, if a restore can repair it.
     pub(crate) fn damage(&self) -> Option<TableError> {
-        self.home
-            .borrow()
-            .as_ref()
-            .filter(|_| self.restored_from.is_some())?
-            .folder
-            .damage()
-            .cloned()
+        if self.restored_from.is_some() {
+            self.home.borrow().as_ref()?.folder.damage().cloned()
+        } else {
+            None
+        }
     }
 
     /// Deletes the checkpoint of a damaged store, so that its next owner restores it from the start.

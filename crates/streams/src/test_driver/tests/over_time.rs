@@ -216,10 +216,9 @@ fn left_and_outer_joins_of_streams_give_each_lone_record_once() {
             let lone = rights
                 .iter()
                 .filter(|(right, _)| !lefts.iter().any(|(left, row)| matches(left, row, right)));
-            pairs.extend(
-                lone.filter(|_| is_outer)
-                    .map(|(_, row)| pair(None, Some(row))),
-            );
+            if is_outer {
+                pairs.extend(lone.map(|(_, row)| pair(None, Some(row))));
+            }
             sums(pairs.into_iter().map(|pair| (pair, 1)))
         });
     }

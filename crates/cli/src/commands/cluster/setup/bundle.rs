@@ -57,8 +57,14 @@ impl Bundle {
         let node_secrets = || {
             let key_store = issue(NODE_NAME)?;
             let for_clients = || of_company().unwrap_or_else(|| Ok(key_store.clone()));
-            let users = USERS.iter().filter(|_| machine.is_controller());
-            let users = users.map(|user| initial_user(plan, user, &secrets.password(user)?));
+            let users = if machine.is_controller() {
+                &USERS[..]
+            } else {
+                &[]
+            };
+            let users = users
+                .iter()
+                .map(|user| initial_user(plan, user, &secrets.password(user)?));
             Ok::<_, Failure>(NodeSecrets {
                 trust_store: secrets.trust_store(plan.rotation)?,
                 client_key_store: machine.is_broker().then(for_clients).transpose()?,

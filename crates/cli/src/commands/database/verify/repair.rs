@@ -140,10 +140,11 @@ fn damages(findings: &[Finding]) -> impl Iterator<Item = Damage> + use<> {
             table: table.clone(),
             has_extra_rows: differences.extra > 0 && *role != Role::Source,
             // Only the snapshot of a whole table deletes the extra rows of its topic.
-            condition: differences
-                .condition
-                .clone()
-                .filter(|_| differences.extra == 0),
+            condition: if differences.extra == 0 {
+                differences.condition.clone()
+            } else {
+                None
+            },
         };
 
         if let Some(other) = by_topic.remove(&table.topic) {
