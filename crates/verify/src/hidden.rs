@@ -15,14 +15,14 @@ const OF_DOCUMENTS: [&str; 4] = [
 
 /// Patterns for `SCHEMA.TABLE.COLUMN`.
 #[derive(Default)]
-pub struct Hidden {
+pub struct HiddenColumns {
     /// All columns, if it is empty.
     included: Vec<Pattern>,
     hidden: Vec<Pattern>,
     changes_documents: bool,
 }
 
-impl Hidden {
+impl HiddenColumns {
     /// Reads the settings of a source connector.
     pub fn of(settings: &Settings) -> Result<Self, Error> {
         let mut found = Self::default();

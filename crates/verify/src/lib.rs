@@ -36,7 +36,7 @@ mod spill;
 mod tests;
 mod values;
 
-pub use self::hidden::Hidden;
+pub use self::hidden::HiddenColumns;
 pub use self::plan::Pair;
 pub use self::report::{Differences, Report, Verdict};
 pub use self::run::Comparison;

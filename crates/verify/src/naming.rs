@@ -3,7 +3,7 @@
 use klamm_connect_api::Error;
 
 use crate::limits::{NAMED_ROWS_MAX, SHOWN_CHARS_MAX};
-use crate::plan::{Half, Plan};
+use crate::plan::{Plan, SidePlan};
 use crate::sides::Tables;
 use crate::values::Value;
 
@@ -12,7 +12,7 @@ const LEAD_CHARS: usize = 20;
 
 /// The rows that one side has under a key.
 #[derive(Clone, Default)]
-struct Found {
+struct KeyRows {
     rows: u64,
     last: Vec<Value>,
 }
@@ -36,12 +36,12 @@ pub(crate) fn name_rows(
 
 fn find(
     plan: &Plan,
-    half: &Half,
+    side: &SidePlan,
     tables: &mut dyn Tables,
     keys: &[&[u8]],
-) -> Result<Vec<Found>, Error> {
-    let mut found = vec![Found::default(); keys.len()];
-    plan.read_keys(half, tables, keys, &mut |row| {
+) -> Result<Vec<KeyRows>, Error> {
+    let mut found = vec![KeyRows::default(); keys.len()];
+    plan.read_keys(side, tables, keys, &mut |row| {
         if let Ok(place) = keys.binary_search(&row.key) {
             found[place].rows += 1;
             found[place].last = row.values.to_vec();
@@ -52,7 +52,7 @@ fn find(
 }
 
 /// `None` if the row has become equal meanwhile.
-fn sentence(plan: &Plan, source: &Found, copy: &Found) -> Option<String> {
+fn sentence(plan: &Plan, source: &KeyRows, copy: &KeyRows) -> Option<String> {
     let row = if source.rows > 0 {
         &source.last
     } else {

@@ -5,9 +5,9 @@
 use klamm_connect_api::{Context, Error};
 use ring::digest::{SHA256, digest};
 
-use crate::hidden::Hidden;
+use crate::hidden::HiddenColumns;
 use crate::limits::LOOKUP_KEYS_MAX;
-use crate::sides::{Column, Layout, Reading, TableName, Tables};
+use crate::sides::{Column, Layout, Projection, TableName, Tables};
 use crate::values::{Kind, Value};
 
 /// The start of the names of the columns that a sink adds for itself.
@@ -28,19 +28,19 @@ pub(crate) struct Plan {
     pub(crate) columns: Vec<Column>,
     /// Without a key, a row is known by the hash of all its values.
     pub(crate) key_length: usize,
-    pub(crate) source: Half,
-    pub(crate) copy: Half,
+    pub(crate) source: SidePlan,
+    pub(crate) copy: SidePlan,
     pub(crate) skipped: Vec<String>,
     pub(crate) notes: Vec<String>,
 }
 
 /// The plan for one side.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Half {
+pub(crate) struct SidePlan {
     /// "the source" or "the copy", for errors.
     role: &'static str,
     /// `None` if the side lacks the table.
-    reading: Option<Reading>,
+    reading: Option<Projection>,
     /// The places of the compared columns that the side lacks, in rising order. Their values count as nulls.
     lacking: Vec<usize>,
 }
@@ -63,7 +63,7 @@ impl Plan {
         pair: &Pair,
         source: &mut dyn Tables,
         copy: &mut dyn Tables,
-        hidden: &Hidden,
+        hidden: &HiddenColumns,
     ) -> Result<Self, Error> {
         let own = source
             .describe(&pair.source)
@@ -128,13 +128,13 @@ impl Plan {
             notes: notes(&columns, &places, copied.as_ref(), &paired),
             columns,
             key_length: key.len(),
-            source: Half::new(
+            source: SidePlan::new(
                 "the source",
                 &pair.source,
                 Some(own),
                 &Vec::from_iter(compared.into_iter().map(Some)),
             ),
-            copy: Half::new("the copy", &pair.copy, copied, &places),
+            copy: SidePlan::new("the copy", &pair.copy, copied, &places),
             skipped,
         })
     }
@@ -142,35 +142,35 @@ impl Plan {
     /// Visits all rows of one side.
     pub(crate) fn read_all(
         &self,
-        half: &Half,
+        side: &SidePlan,
         tables: &mut dyn Tables,
         on_row: OnRow<'_>,
     ) -> Result<(), Error> {
-        self.read(half, tables, None, on_row)
+        self.read(side, tables, None, on_row)
     }
 
     /// Returns the conditions that find these keys on one side. `None` if it has to be read whole for them.
     pub(crate) fn lookups(
         &self,
-        half: &Half,
+        side: &SidePlan,
         tables: &dyn Tables,
         keys: &[&[u8]],
     ) -> Option<Vec<String>> {
         keys.chunks(LOOKUP_KEYS_MAX)
-            .map(|keys| self.condition(half, tables, keys))
+            .map(|keys| self.condition(side, tables, keys))
             .collect()
     }
 
     pub(crate) fn condition(
         &self,
-        half: &Half,
+        side: &SidePlan,
         tables: &dyn Tables,
         keys: &[&[u8]],
     ) -> Option<String> {
         if self.key_length == 0 {
             return None;
         }
-        let reading = half.reading.as_ref()?;
+        let reading = side.reading.as_ref()?;
         let keys: Vec<_> = keys
             .iter()
             .map(|key| Value::decode_all(key))
@@ -181,7 +181,7 @@ impl Plan {
     /// Visits each row of one side that has one of these keys, once. The keys are sorted.
     pub(crate) fn read_keys(
         &self,
-        half: &Half,
+        side: &SidePlan,
         tables: &mut dyn Tables,
         keys: &[&[u8]],
         on_row: OnRow<'_>,
@@ -189,7 +189,7 @@ impl Plan {
         // A collation may find a row under another key too, so each query keeps only the rows of its own keys.
         let mut read = |tables: &mut dyn Tables, condition, keys: &[&[u8]]| {
             self.read(
-                half,
+                side,
                 tables,
                 condition,
                 &mut |row| match keys.binary_search(&row.key) {
@@ -198,7 +198,7 @@ impl Plan {
                 },
             )
         };
-        let lookups = self.lookups(half, tables, keys);
+        let lookups = self.lookups(side, tables, keys);
         let Some(conditions) = &lookups else {
             return read(tables, None, keys);
         };
@@ -211,18 +211,18 @@ impl Plan {
     /// Visits the rows of one side that meet `condition`, or all, each with its key and hash.
     fn read(
         &self,
-        half: &Half,
+        side: &SidePlan,
         tables: &mut dyn Tables,
         condition: Option<&str>,
         on_row: OnRow<'_>,
     ) -> Result<(), Error> {
-        let Some(reading) = &half.reading else {
+        let Some(reading) = &side.reading else {
             return Ok(());
         };
 
         let mut bytes = Vec::new();
         let outcome = tables.read(reading, condition, &mut |mut values| {
-            for place in &half.lacking {
+            for place in &side.lacking {
                 values.insert(*place, Value::Null);
             }
 
@@ -251,11 +251,11 @@ impl Plan {
                 values: &values,
             })
         });
-        outcome.context(format!("could not read {}", half.role))
+        outcome.context(format!("could not read {}", side.role))
     }
 }
 
-impl Half {
+impl SidePlan {
     /// `places` has the side's index of each compared column.
     fn new(
         role: &'static str,
@@ -265,7 +265,7 @@ impl Half {
     ) -> Self {
         Self {
             role,
-            reading: layout.map(|layout| Reading {
+            reading: layout.map(|layout| Projection {
                 table: table.clone(),
                 layout,
                 columns: places.iter().flatten().copied().collect(),

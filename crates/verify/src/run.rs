@@ -1,17 +1,17 @@
 //! Compares tables in turn. Their suspects wait for the pipeline together, since each wait can take a minute.
 //!
 //! A suspect is a key whose rows differed in the scan, perhaps only because a change was still on its way
-//! to the copy. An `Inquiry` is a scanned table that has suspects.
+//! to the copy.
 
 use std::collections::VecDeque;
 
 use klamm_connect_api::Error;
 
-use crate::hidden::Hidden;
+use crate::hidden::HiddenColumns;
 use crate::limits::{ATTEMPTS_MAX, SUSPECTS_MAX};
 use crate::plan::{Pair, Plan};
 use crate::report::{Report, Verdict};
-use crate::settle::{Ends, Inquiry, Options, Pipeline};
+use crate::settle::{Endpoints, Options, PendingTable, Pipeline};
 use crate::sides::Side;
 
 /// A source and one of its copies.
@@ -23,7 +23,7 @@ pub struct Comparison<'c> {
     /// The connectors between them.
     pub pipeline: &'c mut dyn Pipeline,
     /// The columns that the connectors do not carry as they are.
-    pub hidden: &'c Hidden,
+    pub hidden: &'c HiddenColumns,
     /// How long to wait.
     pub options: Options,
 }
@@ -34,17 +34,17 @@ impl Comparison<'_> {
     pub fn run(&mut self, tables: &[Pair], on_report: &mut dyn FnMut(Report)) {
         let mut due = VecDeque::from_iter(0..tables.len());
         let mut attempts = vec![0; tables.len()];
-        let mut open: Vec<Inquiry> = Vec::new();
+        let mut open: Vec<PendingTable> = Vec::new();
 
         while !due.is_empty() || !open.is_empty() {
             // Suspects are kept in memory, so the next table is scanned only while there are few enough.
-            let has_room = open.iter().map(Inquiry::suspects).sum::<usize>() < SUSPECTS_MAX;
+            let has_room = open.iter().map(PendingTable::suspects).sum::<usize>() < SUSPECTS_MAX;
             let ended = match due.pop_front_if(|_| has_room) {
                 Some(index) => Vec::from_iter(self.begin(index, &tables[index], &mut open)),
                 None => self.look_at_all(tables, &mut open),
             };
 
-            for Ending {
+            for AttemptOutcome {
                 report,
                 is_outdated,
             } in ended
@@ -65,35 +65,49 @@ impl Comparison<'_> {
     }
 
     /// Scans a table. `None` if it has suspects, and has joined the open ones.
-    fn begin(&mut self, index: usize, pair: &Pair, open: &mut Vec<Inquiry>) -> Option<Ending> {
+    fn begin(
+        &mut self,
+        index: usize,
+        pair: &Pair,
+        open: &mut Vec<PendingTable>,
+    ) -> Option<AttemptOutcome> {
         let plan = match self.plan(pair) {
             Ok(plan) => plan,
-            Err(error) => return Some(Ending::sure(Report::failed(index, error.to_string()))),
+            Err(error) => {
+                return Some(AttemptOutcome::sure(Report::failed(
+                    index,
+                    error.to_string(),
+                )));
+            }
         };
 
-        match Inquiry::open(index, plan.clone(), &mut self.ends()) {
-            Ok(inquiry) if inquiry.suspects() == 0 => {
-                Some(Ending::sure(inquiry.report(Verdict::Equal)))
+        match PendingTable::open(index, plan.clone(), &mut self.endpoints()) {
+            Ok(pending) if pending.suspects() == 0 => {
+                Some(AttemptOutcome::sure(pending.report(Verdict::Equal)))
             }
-            Ok(inquiry) => {
-                open.push(inquiry);
+            Ok(pending) => {
+                open.push(pending);
                 None
             }
-            Err(error) => Some(self.ending(pair, &plan, Report::failed(index, error.to_string()))),
+            Err(error) => Some(self.outcome(pair, &plan, Report::failed(index, error.to_string()))),
         }
     }
 
     /// Takes one step with each open table, and removes those that have ended.
-    fn look_at_all(&mut self, tables: &[Pair], open: &mut Vec<Inquiry>) -> Vec<Ending> {
+    fn look_at_all(
+        &mut self,
+        tables: &[Pair],
+        open: &mut Vec<PendingTable>,
+    ) -> Vec<AttemptOutcome> {
         let options = self.options;
         let mut ended = Vec::new();
-        open.retain_mut(|inquiry| {
-            let report = match inquiry.step(&mut self.ends(), &options) {
+        open.retain_mut(|pending| {
+            let report = match pending.step(&mut self.endpoints(), &options) {
                 Ok(None) => return true,
-                Ok(Some(verdict)) => inquiry.report(verdict),
-                Err(error) => Report::failed(inquiry.index, error.to_string()),
+                Ok(Some(verdict)) => pending.report(verdict),
+                Err(error) => Report::failed(pending.index, error.to_string()),
             };
-            ended.push(self.ending(&tables[inquiry.index], &inquiry.plan, report));
+            ended.push(self.outcome(&tables[pending.index], &pending.plan, report));
             false
         });
 
@@ -104,10 +118,10 @@ impl Comparison<'_> {
     }
 
     /// A migration during the comparison fails its queries, or makes equal rows look different.
-    fn ending(&mut self, pair: &Pair, plan: &Plan, report: Report) -> Ending {
+    fn outcome(&mut self, pair: &Pair, plan: &Plan, report: Report) -> AttemptOutcome {
         let is_outdated = report.verdict != Verdict::Equal
             && self.plan(pair).is_ok_and(|present| present != *plan);
-        Ending {
+        AttemptOutcome {
             report,
             is_outdated,
         }
@@ -117,8 +131,8 @@ impl Comparison<'_> {
         Plan::new(pair, &mut *self.source.0, &mut *self.copy.0, self.hidden)
     }
 
-    fn ends(&mut self) -> Ends<'_> {
-        Ends {
+    fn endpoints(&mut self) -> Endpoints<'_> {
+        Endpoints {
             source: &mut *self.source.0,
             copy: &mut *self.copy.0,
             pipeline: self.pipeline,
@@ -127,13 +141,13 @@ impl Comparison<'_> {
 }
 
 /// The end of one attempt at a table.
-struct Ending {
+struct AttemptOutcome {
     report: Report,
     /// The table has other columns by now, so the report does not count.
     is_outdated: bool,
 }
 
-impl Ending {
+impl AttemptOutcome {
     fn sure(report: Report) -> Self {
         Self {
             report,

@@ -6,7 +6,7 @@ use klamm_connect_api::{Context, Error};
 use tokio::runtime::Handle;
 
 use crate::limits::SPILL_FILE_BYTES_MAX;
-use crate::plan::{Half, Plan};
+use crate::plan::{Plan, SidePlan};
 use crate::sides::Tables;
 use crate::spill::{SPILL_FAILED, Spill, Spills};
 
@@ -32,10 +32,10 @@ pub(crate) fn scan(
     Ok((rows, spills))
 }
 
-fn spill(plan: &Plan, half: &Half, tables: &mut dyn Tables) -> Result<(u64, Spill), Error> {
+fn spill(plan: &Plan, side: &SidePlan, tables: &mut dyn Tables) -> Result<(u64, Spill), Error> {
     let mut spill = Spill::new();
     let mut rows = 0;
-    plan.read_all(half, tables, &mut |row| {
+    plan.read_all(side, tables, &mut |row| {
         rows += 1;
         spill
             .add(row.key, &row.hash.to_le_bytes())

@@ -17,7 +17,7 @@ use crate::limits::{
     CHANGING_ROUNDS, LOOKS_MIN, REPAIRED_KEYS_MAX, STEADY_ROUNDS, SUSPECTS_MAX, WATCHED_KEYS_MAX,
 };
 use crate::naming::name_rows;
-use crate::plan::{Half, Plan};
+use crate::plan::{Plan, SidePlan};
 use crate::report::{Differences, Report, Verdict};
 use crate::scan::scan;
 use crate::sides::Tables;
@@ -57,14 +57,14 @@ pub enum Progress {
 }
 
 /// Both sides, and the pipeline between them.
-pub(crate) struct Ends<'e> {
+pub(crate) struct Endpoints<'e> {
     pub(crate) source: &'e mut dyn Tables,
     pub(crate) copy: &'e mut dyn Tables,
     pub(crate) pipeline: &'e mut dyn Pipeline,
 }
 
 /// A table that was scanned, and whose verdict is open.
-pub(crate) struct Inquiry {
+pub(crate) struct PendingTable {
     pub(crate) index: usize,
     pub(crate) plan: Plan,
     rows: u64,
@@ -94,11 +94,15 @@ struct Suspect {
     changing_rounds: u32,
 }
 
-impl Inquiry {
+impl PendingTable {
     /// Scans a table.
-    pub(crate) fn open(index: usize, plan: Plan, ends: &mut Ends<'_>) -> Result<Self, Error> {
-        let (rows, rest) = scan(&plan, ends.source, ends.copy)?;
-        let mut inquiry = Self {
+    pub(crate) fn open(
+        index: usize,
+        plan: Plan,
+        endpoints: &mut Endpoints<'_>,
+    ) -> Result<Self, Error> {
+        let (rows, rest) = scan(&plan, endpoints.source, endpoints.copy)?;
+        let mut pending = Self {
             index,
             plan,
             rows,
@@ -109,8 +113,8 @@ impl Inquiry {
             began: None,
             round: None,
         };
-        inquiry.take_suspects()?;
-        Ok(inquiry)
+        pending.take_suspects()?;
+        Ok(pending)
     }
 
     pub(crate) fn suspects(&self) -> usize {
@@ -120,16 +124,16 @@ impl Inquiry {
     /// Looks at the pipeline once, and ends the round if it can. Returns the verdict once there is one.
     pub(crate) fn step(
         &mut self,
-        ends: &mut Ends<'_>,
+        endpoints: &mut Endpoints<'_>,
         options: &Options,
     ) -> Result<Option<Verdict>, Error> {
         if self.suspects.is_empty() {
-            return self.conclude(ends).map(Some);
+            return self.conclude(endpoints).map(Some);
         }
 
         let began = *self.began.get_or_insert_with(Instant::now);
         let round = self.round.get_or_insert_with(|| {
-            ends.pipeline.mark(self.index);
+            endpoints.pipeline.mark(self.index);
             Round {
                 began: Instant::now(),
                 looks: 0,
@@ -140,14 +144,14 @@ impl Inquiry {
         let has_looked_enough = round.looks >= LOOKS_MIN;
         let is_overdue = round.began.elapsed() >= options.patience;
 
-        match ends.pipeline.progress(self.index)? {
+        match endpoints.pipeline.progress(self.index)? {
             Progress::CaughtUp if has_looked_enough => {
                 let may_condemn = !options.awaits_repair || began.elapsed() >= options.patience;
-                self.end_round(ends, may_condemn)?;
+                self.end_round(endpoints, may_condemn)?;
             }
-            Progress::Behind(reason) if is_overdue => return self.give_up(ends, reason),
-            Progress::Halted(reason) => return self.give_up(ends, reason),
-            _ => self.watch(ends)?,
+            Progress::Behind(reason) if is_overdue => return self.give_up(endpoints, reason),
+            Progress::Halted(reason) => return self.give_up(endpoints, reason),
+            _ => self.watch(endpoints)?,
         }
         Ok(None)
     }
@@ -183,14 +187,14 @@ impl Inquiry {
     }
 
     /// Looks at the source, if that is cheap. A row that flips between two values could otherwise look steady.
-    fn watch(&mut self, ends: &mut Ends<'_>) -> Result<(), Error> {
+    fn watch(&mut self, endpoints: &mut Endpoints<'_>) -> Result<(), Error> {
         let is_cheap = self.suspects.len() <= WATCHED_KEYS_MAX
             && self
                 .plan
-                .lookups(&self.plan.source, ends.source, &self.keys())
+                .lookups(&self.plan.source, endpoints.source, &self.keys())
                 .is_some();
         if is_cheap {
-            let found = self.digests(&self.plan.source, ends.source)?;
+            let found = self.digests(&self.plan.source, endpoints.source)?;
             self.suspects
                 .values_mut()
                 .zip(found)
@@ -199,9 +203,9 @@ impl Inquiry {
         Ok(())
     }
 
-    fn end_round(&mut self, ends: &mut Ends<'_>, may_condemn: bool) -> Result<(), Error> {
+    fn end_round(&mut self, endpoints: &mut Endpoints<'_>, may_condemn: bool) -> Result<(), Error> {
         self.round = None;
-        for (key, mut suspect, copy) in self.take_unequal(ends)? {
+        for (key, mut suspect, copy) in self.take_unequal(endpoints)? {
             if std::mem::take(&mut suspect.has_changed) {
                 suspect.changing_rounds += 1;
                 suspect.steady_rounds = 0;
@@ -221,8 +225,12 @@ impl Inquiry {
     }
 
     /// Takes a last look at a copy that has not caught up. A row that is equal all the same needs no proof of that.
-    fn give_up(&mut self, ends: &mut Ends<'_>, reason: String) -> Result<Option<Verdict>, Error> {
-        let rows = self.take_unequal(ends)?.len() as u64;
+    fn give_up(
+        &mut self,
+        endpoints: &mut Endpoints<'_>,
+        reason: String,
+    ) -> Result<Option<Verdict>, Error> {
+        let rows = self.take_unequal(endpoints)?.len() as u64;
         if rows == 0 {
             return self.take_suspects().map(|()| None);
         }
@@ -230,7 +238,7 @@ impl Inquiry {
             return Ok(Some(Verdict::Behind { rows, reason }));
         }
 
-        let mut differences = self.differences(ends)?;
+        let mut differences = self.differences(endpoints)?;
         differences.is_cut = true;
         Ok(Some(Verdict::Differs(differences)))
     }
@@ -238,11 +246,11 @@ impl Inquiry {
     /// Reads all suspects on both sides, and removes them. Returns those that are not equal, with the copy's digest.
     fn take_unequal(
         &mut self,
-        ends: &mut Ends<'_>,
+        endpoints: &mut Endpoints<'_>,
     ) -> Result<Vec<(Vec<u8>, Suspect, Digest)>, Error> {
         // The source comes second, so a row that it has kept was there while the copy was read.
-        let of_copy = self.digests(&self.plan.copy, ends.copy)?;
-        let of_source = self.digests(&self.plan.source, ends.source)?;
+        let of_copy = self.digests(&self.plan.copy, endpoints.copy)?;
+        let of_source = self.digests(&self.plan.source, endpoints.source)?;
 
         let mut unequal = Vec::new();
         let suspects = std::mem::take(&mut self.suspects).into_iter();
@@ -256,10 +264,10 @@ impl Inquiry {
     }
 
     /// Returns the digests of the suspects on one side, in the order of their keys.
-    fn digests(&self, half: &Half, tables: &mut dyn Tables) -> Result<Vec<Digest>, Error> {
+    fn digests(&self, side: &SidePlan, tables: &mut dyn Tables) -> Result<Vec<Digest>, Error> {
         let keys = self.keys();
         let mut digests = vec![Digest::default(); keys.len()];
-        self.plan.read_keys(half, tables, &keys, &mut |row| {
+        self.plan.read_keys(side, tables, &keys, &mut |row| {
             if let Ok(place) = keys.binary_search(&row.key) {
                 digests[place].add(row.hash);
             }
@@ -272,22 +280,25 @@ impl Inquiry {
         self.suspects.keys().map(Vec::as_slice).collect()
     }
 
-    fn conclude(&self, ends: &mut Ends<'_>) -> Result<Verdict, Error> {
+    fn conclude(&self, endpoints: &mut Endpoints<'_>) -> Result<Verdict, Error> {
         if self.differing.is_empty() {
             return Ok(Verdict::Equal);
         }
-        self.differences(ends).map(Verdict::Differs)
+        self.differences(endpoints).map(Verdict::Differs)
     }
 
-    fn differences(&self, ends: &mut Ends<'_>) -> Result<Differences, Error> {
+    fn differences(&self, endpoints: &mut Endpoints<'_>) -> Result<Differences, Error> {
         let keys = Vec::from_iter(self.differing.keys().map(Vec::as_slice));
         let is_cut = !self.rest.is_empty();
         let is_few = !is_cut && keys.len() <= REPAIRED_KEYS_MAX;
         let mut differences = Differences {
             is_cut,
-            named: name_rows(&self.plan, &keys, ends.source, ends.copy)?,
+            named: name_rows(&self.plan, &keys, endpoints.source, endpoints.copy)?,
             condition: is_few
-                .then(|| self.plan.condition(&self.plan.source, ends.source, &keys))
+                .then(|| {
+                    self.plan
+                        .condition(&self.plan.source, endpoints.source, &keys)
+                })
                 .flatten(),
             ..Differences::default()
         };

@@ -8,7 +8,7 @@ use klamm_connect_api::config::Settings;
 
 use super::*;
 use crate::limits::SUSPECTS_MAX;
-use crate::sides::{Column, Layout, Reading, Tables, Visit};
+use crate::sides::{Column, Layout, Projection, RowVisitor, Tables};
 use crate::values::{Kind, Value};
 
 #[derive(Clone, Default)]
@@ -24,7 +24,7 @@ struct Memory(Arc<Mutex<Table>>);
 /// Gets the source, the copy and the number of the look.
 type Script = Box<dyn FnMut(&mut Table, &mut Table, i64) -> Progress>;
 
-struct Scripted {
+struct ScriptedPipeline {
     source: Memory,
     copy: Memory,
     looks: i64,
@@ -53,7 +53,12 @@ impl Tables for Memory {
         }))
     }
 
-    fn read(&mut self, reading: &Reading, _: Option<&str>, visit: Visit<'_>) -> Result<(), Error> {
+    fn read(
+        &mut self,
+        reading: &Projection,
+        _: Option<&str>,
+        visit: RowVisitor<'_>,
+    ) -> Result<(), Error> {
         for row in &self.table().rows {
             let values = reading
                 .columns
@@ -64,13 +69,13 @@ impl Tables for Memory {
         Ok(())
     }
 
-    fn condition(&self, _: &Reading, keys: &[Vec<Value>]) -> Option<String> {
+    fn condition(&self, _: &Projection, keys: &[Vec<Value>]) -> Option<String> {
         let is_few = keys.len() < 10;
         is_few.then(|| Vec::from_iter(keys.iter().map(|key| key[0].to_string())).join(","))
     }
 }
 
-impl Pipeline for Scripted {
+impl Pipeline for ScriptedPipeline {
     fn mark(&mut self, _: usize) {}
 
     fn progress(&mut self, _: usize) -> Result<Progress, Error> {
@@ -101,7 +106,7 @@ const PATIENT: Options = Options {
 fn compare_with(
     source: Table,
     copy: Table,
-    hidden: &Hidden,
+    hidden: &HiddenColumns,
     options: Options,
     script: Script,
 ) -> Report {
@@ -119,7 +124,7 @@ fn compare_with(
     Comparison {
         source: &mut Side(Box::new(source.clone())),
         copy: &mut Side(Box::new(copy.clone())),
-        pipeline: &mut Scripted {
+        pipeline: &mut ScriptedPipeline {
             source,
             copy,
             looks: 0,
@@ -138,7 +143,13 @@ fn compare(
     copy: Table,
     script: impl FnMut(&mut Table, &mut Table, i64) -> Progress + 'static,
 ) -> Report {
-    compare_with(source, copy, &Hidden::default(), PATIENT, Box::new(script))
+    compare_with(
+        source,
+        copy,
+        &HiddenColumns::default(),
+        PATIENT,
+        Box::new(script),
+    )
 }
 
 fn differences(source: Table, copy: Table) -> Differences {
@@ -252,7 +263,7 @@ fn a_copy_that_does_not_catch_up_is_neither_equal_nor_different() {
         let report = compare_with(
             table(&[[1, 2]]),
             table(&[[1, 1]]),
-            &Hidden::default(),
+            &HiddenColumns::default(),
             options,
             script,
         );
@@ -274,7 +285,7 @@ fn a_repair_gets_time_although_the_copy_looks_current() {
     let report = compare_with(
         table(&[[1, 2]]),
         table(&[[1, 1]]),
-        &Hidden::default(),
+        &HiddenColumns::default(),
         options,
         script,
     );
@@ -306,7 +317,7 @@ fn a_hidden_column_is_named_and_not_compared() {
     let report = compare_with(
         table(&[[1, 2]]),
         table(&[[1, 3]]),
-        &Hidden::of(&settings).unwrap(),
+        &HiddenColumns::of(&settings).unwrap(),
         PATIENT,
         script,
     );

@@ -11,7 +11,7 @@ use klamm_connect_api::{Error, SourceRecord};
 use serde::{Deserialize, Serialize};
 
 use super::signal_topic::SignalPosition;
-use super::{Common, Name, Requests, Signal};
+use super::{CommonSettings, Name, Requests, Signal};
 
 /// The filter of a job that reads no row, and only sends the definition of a copy's table. This is a stored format.
 const NO_ROWS: &str = "FALSE";
@@ -94,7 +94,7 @@ impl Job {
 }
 
 impl Backlog {
-    /// The [part](Common::partition_of) under which it is stored.
+    /// The [part](CommonSettings::partition_of) under which it is stored.
     pub(crate) const PART: &str = "snapshots";
 
     /// Reads the stored backlog. `position` is the connector's main offset. Tables that Debezium
@@ -129,7 +129,7 @@ impl Backlog {
 
     /// Returns the record that stores the backlog. A last key with a hidden column is left out,
     /// since offsets can be read by others. That table starts from its beginning after a restart.
-    pub(crate) fn record(&self, common: &Common) -> SourceRecord {
+    pub(crate) fn record(&self, common: &CommonSettings) -> SourceRecord {
         let mut stored = self.clone();
         for Job { table, after, .. } in &mut stored.jobs {
             if after
@@ -230,7 +230,7 @@ impl Backlog {
     }
 
     /// Adds a table that was not captured before, unless the settings say not to.
-    pub(crate) fn add_new(&mut self, common: &Common, table: &Name) -> Result<(), Error> {
+    pub(crate) fn add_new(&mut self, common: &CommonSettings, table: &Name) -> Result<(), Error> {
         if common.snapshots_new_tables && common.is_in_first_snapshot(table)? {
             self.add(table.clone(), None);
         }

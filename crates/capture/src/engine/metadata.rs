@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use klamm_connect_api::SourceRecord;
 use klamm_connect_api::data::{Map, Schema, Struct, Type, Value};
 
-use super::{Common, logical};
+use super::{CommonSettings, logical};
 
 pub(crate) static TRANSACTION_BLOCK: LazyLock<Schema> = LazyLock::new(|| {
     (Schema::structure()
@@ -91,7 +91,7 @@ pub(crate) fn source_schema(name: &str) -> Schema {
 
 /// Returns the values of [`source_schema`], with room for the connector's own.
 pub(crate) fn source_values(
-    common: &Common,
+    common: &CommonSettings,
     time_us: i64,
     phase: Phase,
     db: &str,
@@ -107,7 +107,7 @@ pub(crate) fn source_values(
     )
 }
 
-/// Returns the values of [`source_schema`] for a connector without [`Common`].
+/// Returns the values of [`source_schema`] for a connector without [`CommonSettings`].
 pub(crate) fn source_values_of(
     connector: &str,
     prefix: &str,
@@ -131,7 +131,7 @@ pub(crate) fn source_values_of(
     values
 }
 
-impl Common {
+impl CommonSettings {
     /// Returns a heartbeat, without an offset.
     pub(crate) fn heartbeat(&self) -> SourceRecord {
         let [key, value] = &*HEARTBEAT;
@@ -154,7 +154,12 @@ pub(crate) struct TransactionCounts {
 
 impl TransactionCounts {
     /// Resets the counts, and returns the record `BEGIN`, without an offset.
-    pub(crate) fn begin(&mut self, common: &Common, id: &str, time_ms: i64) -> SourceRecord {
+    pub(crate) fn begin(
+        &mut self,
+        common: &CommonSettings,
+        id: &str,
+        time_ms: i64,
+    ) -> SourceRecord {
         *self = Self::default();
         mark(
             common,
@@ -182,7 +187,7 @@ impl TransactionCounts {
     }
 
     /// Returns the record `END`, without an offset.
-    pub(crate) fn end(&mut self, common: &Common, id: &str, time_ms: i64) -> SourceRecord {
+    pub(crate) fn end(&mut self, common: &CommonSettings, id: &str, time_ms: i64) -> SourceRecord {
         let Self { total, tables } = std::mem::take(self);
         let entry = |(table, count)| Struct::from_values(&COLLECTION, vec![table, count]).into();
         let tables = Value::Array(tables.in_java_order().into_iter().map(entry).collect());
@@ -200,7 +205,7 @@ impl TransactionCounts {
     }
 }
 
-fn mark(common: &Common, id: &str, values: Vec<Value>) -> SourceRecord {
+fn mark(common: &CommonSettings, id: &str, values: Vec<Value>) -> SourceRecord {
     let [key, value] = &*TRANSACTION;
     SourceRecord::new(
         &*common.naming.transaction_topic,

@@ -1,6 +1,6 @@
 //! The parts of change capture that are the same for every database: settings, events and guards.
 //!
-//! A connector reads [`Common`] from its settings. For each version of a table it describes the [`Column`]s, with
+//! A connector reads [`CommonSettings`] from its settings. For each version of a table it describes the [`Column`]s, with
 //! the schemas that [`Modes`] gives for numbers, times and bytes, and gets a [`Table`]. That turns rows of values
 //! into records: it chooses key and columns, masks, and adds envelope, headers and tombstones. The connector adds
 //! its own `source` block, which begins with [`source_schema`], and the offsets.
@@ -9,7 +9,7 @@
 //! each chunk waits in a [`Window`] until the stream has passed the moment at which it was read.
 //!
 //! The guards are here too, so that no database lacks one. [`Secrets`] keeps a renamed column hidden, [`Topics`] keeps
-//! two tables out of one topic, and [`Common::refuse`] halts at a change that cannot be carried. [`Coverage`] stores
+//! two tables out of one topic, and [`CommonSettings::refuse`] halts at a change that cannot be carried. [`Coverage`] stores
 //! the gaps that remain, and knows the lag.
 //!
 //! Nothing here talks to a database.
@@ -57,14 +57,14 @@ pub(crate) use self::requests::Requests;
 pub(crate) use self::rules::SERVER_NAME_RULE;
 pub(crate) use self::rules::{REMOVE, RULES, with_former_names};
 pub(crate) use self::secrets::Secrets;
-pub(crate) use self::settings::{Common, choice, context_headers};
+pub(crate) use self::settings::{CommonSettings, choice, context_headers};
 pub(crate) use self::signal::Signal;
 pub(crate) use self::signal_topic::{CHANNELS_RULE, CONSUMER_RULE, TopicSignal, TopicSignals};
 #[cfg(any(feature = "postgres", feature = "mysql"))]
 pub(crate) use self::spool::Spools;
 pub(crate) use self::start::store_position;
 pub(crate) use self::table::{Change, Column, Ids, Op, Table};
-pub(crate) use self::topics::{Taken, Topics};
+pub(crate) use self::topics::{TopicConflict, Topics};
 pub(crate) use self::window::Window;
 
 /// The name of a schema (in MySQL, of a database) and that of a table in it.

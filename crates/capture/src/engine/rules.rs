@@ -1,4 +1,4 @@
-//! Debezium's common settings beyond those that [`Common`](super::Common) defines.
+//! Debezium's common settings beyond those that [`CommonSettings`](super::CommonSettings) defines.
 
 use klamm_connect_api::config::Harm::{Exposes, Misleads, Unknown};
 use klamm_connect_api::config::{ConfigDef, NameRule};

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_connect_api::{Error, Warnings};
 use serde::{Deserialize, Serialize};
 
-use super::{Common, Name};
+use super::{CommonSettings, Name};
 use crate::limits::DROPPED_TABLES_MAX;
 
 /// The columns of the tables that have hidden ones, under keys that the connector chooses. This is a stored format.
@@ -21,10 +21,10 @@ use crate::limits::DROPPED_TABLES_MAX;
 pub(crate) struct Secrets(BTreeMap<String, Columns>);
 
 /// By label; `None` for a column that is published whole.
-type Columns = BTreeMap<String, Option<Hidden>>;
+type Columns = BTreeMap<String, Option<HiddenColumn>>;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Hidden {
+struct HiddenColumn {
     /// The `SCHEMA.TABLE.COLUMN` under which the settings hid it.
     name: String,
     /// The number of its characters that events showed.
@@ -47,7 +47,7 @@ impl Secrets {
     /// database today, since the user has then decided so.
     pub(crate) fn check<'a>(
         &mut self,
-        common: &Common,
+        common: &CommonSettings,
         key: &str,
         name: &Name,
         columns: impl IntoIterator<Item = (String, &'a str)>,
@@ -61,7 +61,7 @@ impl Secrets {
     #[cfg(feature = "mysql")]
     pub(crate) fn try_check<'a>(
         &mut self,
-        common: &Common,
+        common: &CommonSettings,
         key: &str,
         name: &Name,
         columns: impl IntoIterator<Item = (String, &'a str)>,
@@ -71,7 +71,7 @@ impl Secrets {
 
     fn compare<'a>(
         &mut self,
-        common: &Common,
+        common: &CommonSettings,
         key: &str,
         (namespace, table): &Name,
         columns: impl IntoIterator<Item = (String, &'a str)>,
@@ -111,7 +111,10 @@ impl Secrets {
                 // A suspect that is only truncated must not become known, or the next check would pass.
                 continue;
             }
-            now.insert(label.clone(), chars.map(|chars| Hidden { name, chars }));
+            now.insert(
+                label.clone(),
+                chars.map(|chars| HiddenColumn { name, chars }),
+            );
         }
 
         if let Some(failure) = failure {
@@ -142,7 +145,7 @@ impl Secrets {
     /// `columns` are labels with their names.
     pub(crate) fn suspect_copy<'a>(
         &mut self,
-        common: &Common,
+        common: &CommonSettings,
         key: &str,
         columns: impl IntoIterator<Item = (String, &'a str)>,
     ) -> Result<(), Error> {
@@ -174,7 +177,7 @@ impl Secrets {
     /// Holds a partition's column to what the settings hide of it in the partitioned table.
     pub(crate) fn suspect_partition(
         &mut self,
-        common: &Common,
+        common: &CommonSettings,
         key: &str,
         (schema, table): &Name,
         label: String,
@@ -183,7 +186,9 @@ impl Secrets {
         let name = format!("{schema}.{table}.{column}");
         if let Some(chars) = common.shown_chars_of_root(&name)? {
             let known = self.0.entry(key.to_owned()).or_default();
-            known.entry(label).or_insert(Some(Hidden { name, chars }));
+            known
+                .entry(label)
+                .or_insert(Some(HiddenColumn { name, chars }));
         }
         Ok(())
     }
@@ -238,7 +243,7 @@ impl Secrets {
     }
 }
 
-impl Common {
+impl CommonSettings {
     /// Whether any setting hides columns.
     pub(crate) fn hides_columns(&self) -> bool {
         !self.columns().includes_all()

@@ -10,14 +10,14 @@ use klamm_connect_api::{Error, Header, SourceTaskContext, Warnings};
 
 use super::masks::Masks;
 use super::naming::Naming;
-use super::withheld::Withheld;
+use super::withheld::WithheldColumns;
 use super::{Coverage, Filter, Modes, Name, Op, Patterns, Requests, Style};
 use crate::change::UNAVAILABLE;
 
 const OVERRIDES: &str = "snapshot.select.statement.overrides";
 const FAILURE_MODE: &str = "event.processing.failure.handling.mode";
 
-pub(crate) struct Common {
+pub(crate) struct CommonSettings {
     /// The form of events: Debezium's, or with `Released` that of `postgres-source`, which has a shorter envelope and
     /// no headers.
     pub(crate) style: Style,
@@ -46,7 +46,7 @@ pub(crate) struct Common {
     pub(super) masks: Masks,
     /// These columns may be published though they were hidden under another name.
     pub(super) revealed: Patterns,
-    pub(crate) withheld: Withheld,
+    pub(crate) withheld: WithheldColumns,
     /// Each entry matches `SCHEMA.TABLE.COLUMN` for one position in a key.
     pub(super) key_columns: Vec<Patterns>,
     pub(super) sends_tombstones: bool,
@@ -75,7 +75,7 @@ pub(crate) fn choice(name: &str, values: &'static [&'static str]) -> Setting {
         })
 }
 
-impl Common {
+impl CommonSettings {
     /// `namespace` is `SCHEMA` or `DATABASE`. A connector may define a setting again, with another default.
     pub(crate) fn config(namespace: &str) -> ConfigDef {
         let flag = |name, default, doc| Setting::boolean(name).default(default).doc(doc);
@@ -187,7 +187,7 @@ impl Common {
             naming: Naming::new(config)?,
             masks: Masks::new(config)?,
             revealed: Patterns::of_setting(config, "column.reveal.list")?,
-            withheld: Withheld::default(),
+            withheld: WithheldColumns::default(),
             key_columns: key_columns(&text("message.key.columns")?.unwrap_or_default())?,
             sends_tombstones: config.get("tombstones.on.delete")?,
             skips_unchanged: config.get("skip.messages.without.change")?,

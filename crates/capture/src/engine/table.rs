@@ -13,7 +13,7 @@ use klamm_connect_api::{Error, Header, SourceRecord};
 
 use super::masks::Mask;
 use super::metadata::TRANSACTION_BLOCK;
-use super::{Common, Job, Name, Style};
+use super::{CommonSettings, Job, Name, Style};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Op {
@@ -95,7 +95,7 @@ impl Table {
     /// `primary_key` has indexes into `columns`, and `source` is the schema of the `source` block.
     /// Fails if the settings cannot be obeyed for this table.
     pub(crate) fn new(
-        common: &Common,
+        common: &CommonSettings,
         (namespace, table): &Name,
         columns: &[Column],
         primary_key: &[usize],
@@ -262,7 +262,11 @@ impl Table {
     }
 
     /// Returns the record with which a job of a copy ends. `None` for other connectors.
-    pub(crate) fn definition_record(&self, common: &Common, job: &Job) -> Option<SourceRecord> {
+    pub(crate) fn definition_record(
+        &self,
+        common: &CommonSettings,
+        job: &Job,
+    ) -> Option<SourceRecord> {
         if !common.coverage.is_copy() {
             return None;
         }
@@ -296,7 +300,7 @@ impl Table {
     /// A new key is a delete and a create, so that compaction drops the old one.
     pub(crate) fn records(
         &self,
-        common: &Common,
+        common: &CommonSettings,
         Change {
             op,
             before,
@@ -421,7 +425,7 @@ impl Table {
     }
 
     /// Returns a row as the `before` or `after` of an event: its included columns, masked.
-    fn image(&self, common: &Common, row: Option<Vec<Value>>) -> Value {
+    fn image(&self, common: &CommonSettings, row: Option<Vec<Value>>) -> Value {
         let Some(mut row) = row else {
             return Value::Null;
         };
@@ -443,7 +447,7 @@ impl Table {
         self.value.pack(row).into()
     }
 
-    fn warn_of_default(&self, common: &Common, place: usize) {
+    fn warn_of_default(&self, common: &CommonSettings, place: usize) {
         if !self.has_warned_of_default.swap(true, Ordering::Relaxed) {
             let message = format!(
                 "the field {} of {} is null and has a default, which converters write in its place; to keep nulls, set \
@@ -494,7 +498,7 @@ impl Projection {
 
     fn with(
         mut self,
-        common: &Common,
+        common: &CommonSettings,
         index: usize,
         column: &str,
         schema: Schema,
@@ -536,7 +540,7 @@ fn is_same_key(old: &Value, new: &Value) -> bool {
 
 /// Returns the indexes of the columns that `message.key.columns` names, or else `primary`.
 fn key_columns(
-    common: &Common,
+    common: &CommonSettings,
     table: &str,
     columns: &[Column],
     primary: &[usize],

@@ -6,13 +6,13 @@ use klamm_connect_api::{Error, SourceRecord};
 
 use super::*;
 
-pub(super) fn common(settings: &[(&str, &str)]) -> Result<Common, Error> {
+pub(super) fn common(settings: &[(&str, &str)]) -> Result<CommonSettings, Error> {
     let pairs = [("topic.prefix", "shop")].iter().chain(settings);
     let settings = pairs
         .map(|(name, value)| (name.to_string(), value.to_string()))
         .collect();
-    Common::new(
-        &Config::new(Common::config("SCHEMA"), settings)?,
+    CommonSettings::new(
+        &Config::new(CommonSettings::config("SCHEMA"), settings)?,
         "test",
         Style::Debezium,
     )

@@ -11,13 +11,13 @@ pub(crate) struct Topics(HashMap<String, String>);
 
 /// The topic belongs to another table.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Taken {
+pub(crate) struct TopicConflict {
     pub(crate) owner: String,
 }
 
 impl Topics {
     /// Gives the topic to the table, or returns the other table that has it.
-    pub(crate) fn claim(&mut self, topic: &str, table: &str) -> Result<(), Taken> {
+    pub(crate) fn claim(&mut self, topic: &str, table: &str) -> Result<(), TopicConflict> {
         let owner = self
             .0
             .entry(topic.to_owned())
@@ -25,7 +25,7 @@ impl Topics {
         if owner == table {
             Ok(())
         } else {
-            Err(Taken {
+            Err(TopicConflict {
                 owner: owner.clone(),
             })
         }

@@ -10,9 +10,9 @@ use klamm_connect_api::Warnings;
 
 /// The names are `SCHEMA.TABLE.COLUMN`.
 #[derive(Default)]
-pub(crate) struct Withheld(Mutex<BTreeSet<String>>);
+pub(crate) struct WithheldColumns(Mutex<BTreeSet<String>>);
 
-impl Withheld {
+impl WithheldColumns {
     /// Leaves a column out from now on, and says so in the status. `former` is the hidden column that it may be.
     pub(super) fn add(&self, name: &str, former: &str, warnings: &Warnings) {
         if self.names().insert(name.to_owned()) {

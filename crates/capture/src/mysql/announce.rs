@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use klamm_connect_api::data::{Schema, Struct, Type, Value};
 use klamm_connect_api::{Error, SourceRecord};
 
-use super::database::{Database, Shown};
+use super::database::{CurrentTable, Database};
 use super::definition::{Column, Definition, Family};
 use super::settings::{Capture, Origin};
 use super::table::qualified;
@@ -104,7 +104,7 @@ pub(super) fn record(
 /// all tables again.
 pub(super) async fn snapshot(
     database: &mut Database<'_>,
-    tables: &BTreeMap<Name, Shown>,
+    tables: &BTreeMap<Name, CurrentTable>,
     origin: Origin<'_>,
 ) -> Result<Vec<SourceRecord>, Error> {
     let capture = database.capture;

@@ -2,7 +2,7 @@
 
 use klamm_connect_api::data::{Decimal, ms_from_civil};
 
-use super::wire::{Cursor, Malformed};
+use super::wire::{Cursor, DecodeError};
 
 /// The server's numbers for types.
 pub(super) mod code {
@@ -41,7 +41,7 @@ pub(crate) enum Cell<'a> {
     Unsigned(u64),
     Float(f64),
     Decimal(Decimal),
-    Civil(Civil),
+    Civil(CivilDateTime),
     /// Microseconds, which may be negative or more than a day.
     Time(i64),
     /// A TIMESTAMP in microseconds since 1970; 0 is the zero date.
@@ -57,7 +57,7 @@ impl Cell<'_> {
         bytes: &mut Cursor<'_>,
         width: usize,
         is_unsigned: bool,
-    ) -> Result<Self, Malformed> {
+    ) -> Result<Self, DecodeError> {
         if is_unsigned {
             bytes.little(width).map(Self::Unsigned)
         } else {
@@ -73,13 +73,13 @@ impl Cell<'_> {
 
 /// A date and time without a zone. Any part may be zero.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Civil {
+pub(crate) struct CivilDateTime {
     /// Year, month, day, hour, minute and second.
     pub(super) parts: [i64; 6],
     pub(super) us: i64,
 }
 
-impl Civil {
+impl CivilDateTime {
     pub(super) fn new(parts: [i64; 6], us: i64) -> Self {
         Self { parts, us }
     }
@@ -121,7 +121,7 @@ impl Civil {
     }
 }
 
-impl std::fmt::Display for Civil {
+impl std::fmt::Display for CivilDateTime {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [year, month, day, hour, minute, second] = self.parts;
         write!(

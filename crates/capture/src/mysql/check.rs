@@ -7,7 +7,7 @@
 
 use klamm_connect_api::{Error, Problem};
 
-use super::binlog::Reading;
+use super::binlog::ReadOptions;
 use super::database::Database;
 use super::ddl;
 use super::settings::Capture;
@@ -236,7 +236,7 @@ async fn read_log(database: &mut Database<'_>) -> Result<Result<(), Error>, Erro
         end => end?,
     };
 
-    let mut log = database.log(&end, None, Reading::default()).await?;
+    let mut log = database.log(&end, None, ReadOptions::default()).await?;
     match log.next().await {
         Err(error) if log.connection.error_code != 0 => Ok(Err(error)),
         first => first.map(|_| Ok(())),

@@ -1,7 +1,7 @@
 //! A column's schema in Debezium's events, and its values.
 //!
 //! A `Cell::Stored` has bytes from the binlog, in the table's own form. A `Cell::Sent` has bytes from a query, where
-//! text is UTF-8. A `Civil` is a date and time without a zone, whose `parts` run from the year to the second. The
+//! text is UTF-8. A `CivilDateTime` is a date and time without a zone, whose `parts` run from the year to the second. The
 //! `length` of a column of times is its digits after the second.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use klamm_connect_api::data::{DAY_MS, Decimal, Schema, Struct, Type, Value};
 
 use super::binlog::{Uuid, json_text};
-use super::cell::{Cell, Civil};
+use super::cell::{Cell, CivilDateTime};
 use super::charset::Charset;
 use super::ddl::NOW;
 use super::definition::{Column, Family};
@@ -29,14 +29,15 @@ pub(super) struct Forms {
 }
 
 /// The reason why a value is not in an event as it is in the table.
-pub(super) enum Flaw {
+pub(super) enum ConversionError {
     /// Debezium writes this other value.
     Changed(Value, &'static str),
     Inexpressible(&'static str),
 }
 
-const UNFIT: Flaw = Flaw::Inexpressible("does not fit the column's type");
-const OUT_OF_RANGE: Flaw = Flaw::Inexpressible("is out of the range of its time.precision.mode");
+const UNFIT: ConversionError = ConversionError::Inexpressible("does not fit the column's type");
+const OUT_OF_RANGE: ConversionError =
+    ConversionError::Inexpressible("is out of the range of its time.precision.mode");
 
 pub(super) struct Converter {
     pub(super) column: Column,
@@ -66,7 +67,7 @@ impl Converter {
             forms,
         };
 
-        if let Some(Ok(default) | Err(Flaw::Changed(default, _))) = converter.default()
+        if let Some(Ok(default) | Err(ConversionError::Changed(default, _))) = converter.default()
             && !default.is_null()
             && !(forms.keeps_nulls && converter.column.is_optional())
         {
@@ -76,7 +77,7 @@ impl Converter {
     }
 
     /// Converts a cell into a value of the column's schema.
-    pub(super) fn value(&self, cell: Cell<'_>) -> Result<Value, Flaw> {
+    pub(super) fn value(&self, cell: Cell<'_>) -> Result<Value, ConversionError> {
         let modes = self.forms.modes;
         let digits = self.column.length.unwrap_or(0);
         Ok(match (self.family, cell) {
@@ -89,7 +90,7 @@ impl Converter {
             (Family::Char | Family::VarChar | Family::Text, Cell::Stored(bytes)) => self
                 .charset
                 .decode(bytes)
-                .ok_or(Flaw::Inexpressible(
+                .ok_or(ConversionError::Inexpressible(
                     "is not valid text in its character set",
                 ))?
                 .into(),
@@ -118,7 +119,7 @@ impl Converter {
             (Family::Boolean, Cell::Unsigned(number)) => self.value(Cell::Signed(number as i64))?,
             (Family::Boolean, Cell::Signed(number @ (0 | 1))) => (number == 1).into(),
             (Family::Boolean, Cell::Signed(_)) => {
-                return Err(Flaw::Changed(
+                return Err(ConversionError::Changed(
                     true.into(),
                     "is neither 0 nor 1, and became true",
                 ));
@@ -134,7 +135,7 @@ impl Converter {
                 self.civil(civil)?
             }
             // The binlog has the instant 0 for the zero date, `0000-00-00`.
-            (Family::Timestamp, Cell::Instant(0)) => self.civil(Civil::new([0; 6], 0))?,
+            (Family::Timestamp, Cell::Instant(0)) => self.civil(CivilDateTime::new([0; 6], 0))?,
             (Family::Timestamp, Cell::Instant(us)) => self.moment(us)?,
             // Options count from 1. The server stores 0 for an invalid value, and shows it as empty.
             (Family::Enum, Cell::Unsigned(0)) => "".into(),
@@ -168,7 +169,7 @@ impl Converter {
         )
     }
 
-    fn integer(&self, width: u8, number: i64) -> Result<Value, Flaw> {
+    fn integer(&self, width: u8, number: i64) -> Result<Value, ConversionError> {
         Ok(match (width, self.column.is_unsigned) {
             (1, false) => (number as i8).into(),
             (1, true) | (2, false) => (number as i16).into(),
@@ -177,13 +178,13 @@ impl Converter {
             (8, true) if number < 0 => {
                 let reason =
                     "is above 2^63, and became negative; set bigint.unsigned.handling.mode=precise";
-                return Err(Flaw::Changed(number.into(), reason));
+                return Err(ConversionError::Changed(number.into(), reason));
             }
             _ => number.into(),
         })
     }
 
-    fn options(&self, indexes: impl Iterator<Item = usize>) -> Result<Value, Flaw> {
+    fn options(&self, indexes: impl Iterator<Item = usize>) -> Result<Value, ConversionError> {
         let mut text = String::new();
         for (place, index) in indexes.enumerate() {
             text.extend([
@@ -194,20 +195,20 @@ impl Converter {
 
         if text.contains('?') && self.column.may_have_lost_options {
             let reason = "has a question mark, which the server also shows for an emoji; set binlog_row_metadata=FULL";
-            return Err(Flaw::Changed(text.into(), reason));
+            return Err(ConversionError::Changed(text.into(), reason));
         }
         Ok(text.into())
     }
 
     /// Converts a date. One whose month or day is zero gets the stand-in that Debezium writes.
-    fn civil(&self, mut civil: Civil) -> Result<Value, Flaw> {
+    fn civil(&self, mut civil: CivilDateTime) -> Result<Value, ConversionError> {
         if civil.is_zero() {
             let stand_in = match self.schema.default_value() {
                 _ if self.column.is_nullable => Value::Null,
                 Some(default) => default.clone(),
                 None => self.moment(0)?,
             };
-            return Err(Flaw::Changed(
+            return Err(ConversionError::Changed(
                 stand_in,
                 "is a zero date, and became null, the default or 1970-01-01",
             ));
@@ -217,14 +218,12 @@ impl Converter {
         if is_adjusted {
             civil.parts[0] += if civil.parts[0] < 70 { 2000 } else { 1900 };
         }
-        let value = self.moment(
-            civil
-                .epoch_us()
-                .ok_or(Flaw::Inexpressible("is not a valid calendar date"))?,
-        )?;
+        let value = self.moment(civil.epoch_us().ok_or(ConversionError::Inexpressible(
+            "is not a valid calendar date",
+        ))?)?;
 
         if is_adjusted {
-            return Err(Flaw::Changed(
+            return Err(ConversionError::Changed(
                 value,
                 "has a year below 100, and got a century; set enable.time.adjuster=false",
             ));
@@ -232,7 +231,7 @@ impl Converter {
         Ok(value)
     }
 
-    fn moment(&self, us: i64) -> Result<Value, Flaw> {
+    fn moment(&self, us: i64) -> Result<Value, ConversionError> {
         let mode = self.forms.modes.time;
         let digits = self.column.length.unwrap_or(0);
         match self.family {
@@ -335,7 +334,7 @@ impl Converter {
     }
 
     /// `None` if the column has no default, or one in a form that is not read here.
-    fn default(&self) -> Option<Result<Value, Flaw>> {
+    fn default(&self) -> Option<Result<Value, ConversionError>> {
         let text = self.column.default.as_deref()?;
         let constant = |mark| text.strip_prefix(mark)?.strip_suffix('\'');
         let bytes = match (constant("x'"), constant("b'")) {
@@ -372,7 +371,7 @@ impl Converter {
                 us()?,
             ),
             Family::Date | Family::DateTime | Family::Timestamp => {
-                Cell::Civil(Civil::new(parts, us()?))
+                Cell::Civil(CivilDateTime::new(parts, us()?))
             }
             Family::Point | Family::Geometry | Family::Vector => return None,
             _ => Cell::Sent(&bytes),
@@ -382,7 +381,7 @@ impl Converter {
 }
 
 /// Restores the zeros that the binlog leaves out at the end.
-fn padded<const N: usize>(bytes: &[u8]) -> Result<[u8; N], Flaw> {
+fn padded<const N: usize>(bytes: &[u8]) -> Result<[u8; N], ConversionError> {
     let mut whole = [0; N];
     whole
         .get_mut(..bytes.len())

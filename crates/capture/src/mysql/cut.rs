@@ -10,7 +10,7 @@ use klamm_connect_api::Error;
 
 use super::binlog::{FilePosition, GtidSet};
 use super::database::Database;
-use super::wire::{Malformed, columns, literal};
+use super::wire::{DecodeError, columns, literal};
 
 const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 const QUIET_ATTEMPTS: usize = 200;
@@ -19,14 +19,14 @@ pub(super) const LOCK_TIMEOUT: u16 = 1205;
 /// The time that transactions in the binlog get to commit, when nothing shows that they have.
 const COMMIT_TIME: Duration = Duration::from_secs(2);
 
-pub(super) struct Cut {
+pub(super) struct SnapshotPosition {
     pub(super) place: FilePosition,
     pub(super) gtids: Option<GtidSet>,
     /// If not, the snapshot may already have changes that come after the position.
     pub(super) is_exact: bool,
 }
 
-pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
+pub(super) async fn begin(database: &mut Database<'_>) -> Result<SnapshotPosition, Error> {
     if database.is_mariadb() {
         let place = begin_on_mariadb(database).await?;
         let gtids = database
@@ -36,7 +36,7 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
                 place.pos
             ))
             .await?;
-        return Ok(Cut {
+        return Ok(SnapshotPosition {
             place,
             gtids: Some(gtids),
             is_exact: true,
@@ -50,30 +50,31 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
         0
     };
     for _ in 0..attempts {
-        let cut = read(database).await?;
+        let start = read(database).await?;
         database.connection.query(BEGIN).await?;
         // A transaction that the snapshot sees is still committing (owned) or executed. If none is owned, and none
-        // was executed since `read`, the snapshot sees exactly the GTIDs of `cut`.
+        // was executed since `read`, the snapshot sees exactly the GTIDs of `start`.
         let [owned] = database
             .connection
             .first("SELECT @@global.gtid_owned")
             .await?;
-        if owned.is_empty() && cut.gtids == Some(database.gtids("@@global.gtid_executed").await?) {
-            return Ok(cut);
+        if owned.is_empty() && start.gtids == Some(database.gtids("@@global.gtid_executed").await?)
+        {
+            return Ok(start);
         }
     }
     database.connection.query("ROLLBACK").await?;
 
     if database.capture.may_lock
-        && let Some(cut) = begin_locked(database).await?
+        && let Some(start) = begin_locked(database).await?
     {
-        return Ok(cut);
+        return Ok(start);
     }
 
     // The last resort is a position shortly before the snapshot, which must see all transactions before it. Executed
     // GTIDs are committed, but the binlog's end may have transactions that are not yet.
-    let cut = read(database).await?;
-    tokio::time::sleep(if cut.gtids.is_some() {
+    let start = read(database).await?;
+    tokio::time::sleep(if start.gtids.is_some() {
         Duration::ZERO
     } else {
         COMMIT_TIME
@@ -81,9 +82,9 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
     .await;
     database.connection.query(BEGIN).await?;
     // Without GTIDs, the position is exact if nothing was logged during the wait.
-    Ok(Cut {
-        is_exact: database.end().await? == cut.place && cut.gtids.is_none(),
-        ..cut
+    Ok(SnapshotPosition {
+        is_exact: database.end().await? == start.place && start.gtids.is_none(),
+        ..start
     })
 }
 
@@ -100,21 +101,21 @@ pub(super) async fn begin_on_mariadb(database: &mut Database<'_>) -> Result<File
         .map(columns)
         .collect::<Vec<_>>()
         .try_into()
-        .map_err(|_| Malformed)?;
+        .map_err(|_| DecodeError)?;
     Ok(FilePosition {
         file,
-        pos: pos.parse().map_err(|_| Malformed)?,
+        pos: pos.parse().map_err(|_| DecodeError)?,
     })
 }
 
-async fn read(database: &mut Database<'_>) -> Result<Cut, Error> {
+async fn read(database: &mut Database<'_>) -> Result<SnapshotPosition, Error> {
     let place = database.end().await?;
     let gtids = if database.has_gtids() {
         Some(database.gtids("@@global.gtid_executed").await?)
     } else {
         None
     };
-    Ok(Cut {
+    Ok(SnapshotPosition {
         place,
         gtids,
         is_exact: true,
@@ -122,7 +123,7 @@ async fn read(database: &mut Database<'_>) -> Result<Cut, Error> {
 }
 
 /// Begins the transaction under a global read lock. `None` if the lock cannot be acquired.
-async fn begin_locked(database: &mut Database<'_>) -> Result<Option<Cut>, Error> {
+async fn begin_locked(database: &mut Database<'_>) -> Result<Option<SnapshotPosition>, Error> {
     // A connection of its own releases the lock whatever happens. The server ends it if the worker falls silent.
     let mut holder = database.connect().await?;
     holder
@@ -137,9 +138,9 @@ async fn begin_locked(database: &mut Database<'_>) -> Result<Option<Cut>, Error>
             match holder.query("FLUSH TABLES WITH READ LOCK").await {
                 Ok(_) => {
                     database.connection.query(BEGIN).await?;
-                    let cut = read(database).await?;
+                    let start = read(database).await?;
                     // The lock ends with its connection, so it must still be there.
-                    return holder.query("UNLOCK TABLES").await.map(|_| Some(cut));
+                    return holder.query("UNLOCK TABLES").await.map(|_| Some(start));
                 }
                 Err(_) if holder.error_code == LOCK_TIMEOUT => {}
                 Err(_) => return Ok(None),

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use klamm_connect_api::{Context, Error};
 
-use super::binlog::{FilePosition, GtidSet, Log, Query, Reading};
+use super::binlog::{FilePosition, GtidSet, Log, Query, ReadOptions};
 use super::charset::Charsets;
 use super::ddl::{self, Body, ForeignKey, Session, Statement};
 use super::definition::Definition;
 use super::settings::Capture;
 use super::table::{Table, qualified};
-use super::wire::{Connection, Malformed, columns, text};
+use super::wire::{Connection, DecodeError, columns, text};
 use crate::engine::Name;
 use crate::limits::CHUNK_LOCK_TIMEOUT;
 
@@ -37,7 +37,7 @@ pub(super) struct Database<'c> {
 
 /// A table as the server shows it now.
 #[derive(PartialEq)]
-pub(super) struct Shown {
+pub(super) struct CurrentTable {
     /// `None` if the statement is not understood.
     pub(super) definition: Option<Definition>,
     pub(super) statement: String,
@@ -116,7 +116,7 @@ impl<'c> Database<'c> {
         &self,
         place: &FilePosition,
         gtids: Option<&GtidSet>,
-        reading: Reading,
+        reading: ReadOptions,
     ) -> Result<Log, Error> {
         Log::open(self.connect().await?, place, gtids, reading).await
     }
@@ -181,7 +181,7 @@ impl<'c> Database<'c> {
         rows.map(|[file, size]| {
             Ok(FilePosition {
                 file,
-                pos: size.parse().map_err(|_| Malformed)?,
+                pos: size.parse().map_err(|_| DecodeError)?,
             })
         })
         .collect()
@@ -193,7 +193,7 @@ impl<'c> Database<'c> {
             .connection
             .first(&format!("SELECT {expression}"))
             .await?;
-        Ok(GtidSet::parse(&text).ok_or(Malformed)?)
+        Ok(GtidSet::parse(&text).ok_or(DecodeError)?)
     }
 
     /// Returns the chosen tables, as far as the user may see them, each with its engine.
@@ -268,7 +268,7 @@ impl<'c> Database<'c> {
     }
 
     /// `None` if there is no such table.
-    pub(super) async fn show(&mut self, name: &Name) -> Result<Option<Shown>, Error> {
+    pub(super) async fn show(&mut self, name: &Name) -> Result<Option<CurrentTable>, Error> {
         let [_, statement] = match self
             .connection
             .first(&format!("SHOW CREATE TABLE {}", qualified(name)))
@@ -300,7 +300,7 @@ impl<'c> Database<'c> {
             column.may_have_lost_options = has_four_bytes && !column.options.is_empty();
         }
 
-        Ok(Some(Shown {
+        Ok(Some(CurrentTable {
             definition,
             statement,
         }))

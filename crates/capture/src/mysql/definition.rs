@@ -8,7 +8,7 @@ use super::binlog::{MappedColumn, Storage, TableMap};
 use super::cell::code;
 use super::charset::Charsets;
 use super::ids::Numbering;
-use super::lineage::Past;
+use super::lineage::ColumnHistory;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Definition {
@@ -43,8 +43,8 @@ pub(crate) struct Column {
     pub(super) default: Option<String>,
     /// It has AUTO_INCREMENT or ON UPDATE.
     pub(super) is_automatic: bool,
-    #[serde(default, skip_serializing_if = "Past::is_same")]
-    pub(super) past: Past,
+    #[serde(default, skip_serializing_if = "ColumnHistory::is_same")]
+    pub(super) past: ColumnHistory,
 }
 
 /// Types whose values are read and converted alike.
@@ -253,7 +253,7 @@ impl Definition {
         let mut shown = self.clone();
         shown.numbering = None;
         for column in &mut shown.columns {
-            column.past = Past::Same;
+            column.past = ColumnHistory::Same;
         }
         shown
     }

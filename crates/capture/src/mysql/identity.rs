@@ -7,11 +7,11 @@
 //!
 //! That last event is the position's *anchor*. The `rank` of a binlog position is its file's number and its offset,
 //! by which positions are ordered. `Database::log` opens the binlog after the given GTIDs, or without them at the
-//! given position. With `Reading::default()` it reads only up to the present end.
+//! given position. With `ReadOptions::default()` it reads only up to the present end.
 
 use klamm_connect_api::Error;
 
-use super::binlog::{CANNOT_READ, FIRST, FilePosition, GtidSet, Reading, file_number, kind};
+use super::binlog::{CANNOT_READ, FIRST, FilePosition, GtidSet, ReadOptions, file_number, kind};
 use super::database::Database;
 use super::position::Position;
 use super::wire::literal;
@@ -154,7 +154,11 @@ async fn check_gtids(
     }
     // MariaDB tells only a replica whether it can serve a position.
     let mut log = database
-        .log(&FilePosition::default(), Some(gtids), Reading::default())
+        .log(
+            &FilePosition::default(),
+            Some(gtids),
+            ReadOptions::default(),
+        )
         .await?;
     match log.next().await {
         Err(error) if log.connection.error_code == CANNOT_READ => Ok(Some(format!(
@@ -190,7 +194,11 @@ async fn skips_anonymous(
 
     // This reader only finds the file in which the server starts, which its first event names.
     let mut start = database
-        .log(&FilePosition::default(), Some(gtids), Reading::default())
+        .log(
+            &FilePosition::default(),
+            Some(gtids),
+            ReadOptions::default(),
+        )
         .await?;
     while start.place.file.is_empty() && start.next().await?.is_some() {}
     let mut log = database
@@ -200,7 +208,7 @@ async fn skips_anonymous(
                 pos: FIRST,
             },
             None,
-            Reading::default(),
+            ReadOptions::default(),
         )
         .await?;
 
@@ -256,7 +264,7 @@ pub(super) async fn anchor_at(
         file: place.file.clone(),
         pos: place.pos.max(FIRST),
     };
-    let mut log = database.log(&start, None, Reading::default()).await?;
+    let mut log = database.log(&start, None, ReadOptions::default()).await?;
     loop {
         match log.next().await {
             Ok(Some(_)) if log.last.0 == 0 => {}

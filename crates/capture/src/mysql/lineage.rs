@@ -10,7 +10,7 @@ use super::definition::{Column, Definition, Family};
 /// How a column was in the earlier events of its table. This is a stored format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Past {
+pub(super) enum ColumnHistory {
     /// As it is now.
     #[default]
     Same,
@@ -18,7 +18,7 @@ pub(super) enum Past {
     Optional,
 }
 
-impl Past {
+impl ColumnHistory {
     pub(super) fn is_same(&self) -> bool {
         *self == Self::Same
     }
@@ -28,8 +28,8 @@ impl Column {
     /// Whether its field is optional. A default lets a required field be read from events without it.
     pub(super) fn is_optional(&self) -> bool {
         self.is_nullable
-            || self.past == Past::Optional
-            || (self.past == Past::Missing && self.default.is_none())
+            || self.past == ColumnHistory::Optional
+            || (self.past == ColumnHistory::Missing && self.default.is_none())
     }
 }
 
@@ -44,9 +44,9 @@ impl Definition {
                 .map(|index| &earlier.columns[index]);
 
             column.past = match old {
-                _ if is_key || column.is_nullable => Past::Same,
-                None => Past::Missing,
-                Some(old) if old.is_optional() => Past::Optional,
+                _ if is_key || column.is_nullable => ColumnHistory::Same,
+                None => ColumnHistory::Missing,
+                Some(old) if old.is_optional() => ColumnHistory::Optional,
                 Some(old) => old.past,
             };
 

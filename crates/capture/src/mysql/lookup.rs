@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use klamm_connect_api::Error;
 
-use super::binlog::{Begin, FilePosition, Query, Reading, kind};
+use super::binlog::{Begin, FilePosition, Query, ReadOptions, kind};
 use super::catalog::renamed;
 use super::database::Database;
 use super::ddl::Statement;
@@ -20,7 +20,7 @@ use crate::engine::Name;
 const ATTEMPTS: usize = 5;
 
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Proven {
+pub(super) struct ProvenDefinitions {
     /// `None` for a table whose definition cannot be proven. A table that did not exist yet is missing.
     pub(super) tables: BTreeMap<Name, Option<Definition>>,
     pub(super) databases: BTreeMap<String, String>,
@@ -33,10 +33,10 @@ pub(super) async fn prove(
     names: &[Name],
     from: &Position,
     passed: &FilePosition,
-) -> Result<Proven, Error> {
+) -> Result<ProvenDefinitions, Error> {
     for _ in 0..ATTEMPTS {
         let end = database.end().await?;
-        let mut proven = Proven {
+        let mut proven = ProvenDefinitions {
             tables: BTreeMap::new(),
             databases: database.databases().await?,
         };
@@ -71,12 +71,12 @@ pub(super) async fn prove(
 /// Returns the statements that concern what is to be proven, each with its end.
 async fn statements_ahead(
     database: &mut Database<'_>,
-    proven: &Proven,
+    proven: &ProvenDefinitions,
     from: &Position,
     passed: &FilePosition,
 ) -> Result<Vec<(FilePosition, Statement)>, Error> {
     let mut log = database
-        .log(&from.place, from.gtids.as_ref(), Reading::default())
+        .log(&from.place, from.gtids.as_ref(), ReadOptions::default())
         .await?;
     let mut statements = Vec::new();
     let mut is_notice = false;
@@ -96,7 +96,7 @@ async fn statements_ahead(
     Ok(statements)
 }
 
-impl Proven {
+impl ProvenDefinitions {
     fn is_concerned(&self, statement: &Statement) -> bool {
         match statement {
             Statement::CreateDatabase { .. } | Statement::AlterDatabase { .. } => true,

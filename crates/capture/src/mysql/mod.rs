@@ -58,7 +58,7 @@ use crate::engine::{ALL_TABLES, Backlog, stall, store_position, with_former_name
 
 pub(crate) fn plugins() -> [Plugin; 3] {
     [
-        Plugin::reader::<Source<Own>>("mysql-source").strict(&RULES),
+        Plugin::reader::<Source<KlammMySql>>("mysql-source").strict(&RULES),
         Plugin::reader::<Source<DebeziumMySql>>("io.debezium.connector.mysql.MySqlConnector")
             .strict(&RULES),
         Plugin::reader::<Source<DebeziumMariaDb>>("io.debezium.connector.mariadb.MariaDbConnector")
@@ -78,11 +78,11 @@ pub(crate) trait Class: Send + 'static {
     const KEEPS_NULLS: bool = false;
 }
 
-pub(crate) struct Own;
+pub(crate) struct KlammMySql;
 pub(crate) struct DebeziumMySql;
 pub(crate) struct DebeziumMariaDb;
 
-impl Class for Own {
+impl Class for KlammMySql {
     const KEEPS_NULLS: bool = true;
 }
 

@@ -7,14 +7,15 @@ use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Schema, Struct, Value};
 use klamm_connect_api::{Error, Warnings};
 
-use super::binlog::Reading;
+use super::binlog::ReadOptions;
 use super::booleans::Booleans;
 use super::column::Forms;
 use super::table::dotted;
 use super::wire::Server;
 use super::work_tables;
 use crate::engine::{
-    Common, Filter, Name, Phase, Style, Taken, Topics, choice, chosen, source_schema, source_values,
+    CommonSettings, Filter, Name, Phase, Style, TopicConflict, Topics, choice, chosen,
+    source_schema, source_values,
 };
 use crate::limits::BATCH_RECORDS;
 
@@ -69,10 +70,10 @@ pub(super) enum SnapshotMode {
 
 pub(super) struct Capture {
     pub(super) server: Server,
-    pub(super) common: Common,
+    pub(super) common: CommonSettings,
     pub(super) forms: Forms,
     pub(super) booleans: Booleans,
-    pub(super) reading: Reading,
+    pub(super) reading: ReadOptions,
     /// The records of a transaction that wait for its commit, since the binlog may end it with a rollback.
     pub(super) held_records_max: usize,
     pub(super) snapshot_mode: SnapshotMode,
@@ -111,7 +112,7 @@ impl Capture {
     pub(super) fn config(ssl_mode: &str) -> ConfigDef {
         let flag = |name, default, doc| Setting::boolean(name).default(default).doc(doc);
         Server::config(ssl_mode)
-            .and(Common::config("DATABASE"))
+            .and(CommonSettings::config("DATABASE"))
             .and(Filter::config("database", "DATABASE"))
             .define(
                 Setting::long("database.server.id").optional().at_least(1).doc(
@@ -142,7 +143,7 @@ impl Capture {
 
     /// `connector` is `mysql` or `mariadb`, as events name it.
     pub(super) fn new(config: &Config, connector: &'static str) -> Result<Self, Error> {
-        let common = Common::new(config, connector, Style::Debezium)?;
+        let common = CommonSettings::new(config, connector, Style::Debezium)?;
         let text = |name| {
             config
                 .get::<Option<String>>(name)
@@ -181,7 +182,7 @@ impl Capture {
             held_records_max: config
                 .get::<usize>("binlog.buffer.size")?
                 .max(BATCH_RECORDS),
-            reading: Reading {
+            reading: ReadOptions {
                 replica_id,
                 wants_statements: config.get("include.query")?,
             },
@@ -261,7 +262,7 @@ impl Capture {
             return Ok(());
         }
         let topic = self.common.topic(&name.0, &name.1);
-        topics.claim(&topic, &dotted(name)).map_err(|Taken { owner }| {
+        topics.claim(&topic, &dotted(name)).map_err(|TopicConflict { owner }| {
             Error::data(format!(
                 "it would share the topic {topic} with {owner}, so it needs a connector with another topic.prefix"
             ))

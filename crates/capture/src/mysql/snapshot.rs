@@ -17,7 +17,7 @@ use klamm_connect_api::{Context, Error, Outbox, SourceRecord};
 
 use super::binlog::{FIRST, FilePosition};
 use super::catalog::Catalog;
-use super::database::{DENIED, Database, Shown};
+use super::database::{CurrentTable, DENIED, Database};
 use super::position::Position;
 use super::settings::{Capture, Origin};
 use super::table::{KeyText, Table, dotted, qualified};
@@ -32,7 +32,7 @@ const WRONG_QUERY: [u16; 2] = [1064, 1054];
 pub(super) struct Snapshot {
     pub(super) position: Position,
     /// The tables that are read or announced.
-    tables: BTreeMap<Name, Shown>,
+    tables: BTreeMap<Name, CurrentTable>,
     databases: BTreeMap<String, String>,
     is_exact: bool,
 }
@@ -54,7 +54,7 @@ impl Snapshot {
         let mut tables = show_all(database).await?;
         let databases = database.databases().await?;
         // This starts the transaction, and returns the binlog position that it sees.
-        let cut = cut::begin(database).await?;
+        let start = cut::begin(database).await?;
         // `release` returns to this savepoint.
         database.connection.query("SAVEPOINT unlocked").await?;
         let later = show_all(database).await?;
@@ -89,15 +89,15 @@ impl Snapshot {
             database,
             &FilePosition {
                 pos: FIRST,
-                ..cut.place.clone()
+                ..start.place.clone()
             },
         )
         .await?;
         let server = Some(database.id.clone());
         let time_s = jiff::Timestamp::now().as_second();
         let position = Position {
-            place: cut.place,
-            gtids: cut.gtids,
+            place: start.place,
+            gtids: start.gtids,
             server,
             anchor,
             time_s,
@@ -108,7 +108,7 @@ impl Snapshot {
             position,
             tables,
             databases,
-            is_exact: cut.is_exact,
+            is_exact: start.is_exact,
         })
     }
 
@@ -244,7 +244,7 @@ impl Sender<'_> {
         &mut self,
         database: &mut Database<'_>,
         name: &Name,
-        shown: &Shown,
+        shown: &CurrentTable,
         after: &KeyText,
     ) -> Result<(), Error> {
         let definition = shown
@@ -395,7 +395,7 @@ async fn is_blocking(capture: &Capture, name: &Name) -> Result<bool, Error> {
     Ok(is_late)
 }
 
-async fn show_all(database: &mut Database<'_>) -> Result<BTreeMap<Name, Shown>, Error> {
+async fn show_all(database: &mut Database<'_>) -> Result<BTreeMap<Name, CurrentTable>, Error> {
     let mut tables = BTreeMap::new();
     for name in database
         .tables(|capture, name| Ok(capture.reads(name)? || capture.announces(name)?))

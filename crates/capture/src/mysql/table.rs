@@ -10,7 +10,7 @@ use klamm_connect_api::data::Value;
 use super::binlog::Storage;
 use super::cell::Cell;
 use super::charset::{Charset, Charsets};
-use super::column::{Converter, Flaw};
+use super::column::{ConversionError, Converter};
 use super::definition::{Definition, Family};
 use super::native;
 use super::settings::Capture;
@@ -282,11 +282,16 @@ impl Table {
         column
             .converter
             .value(cell)
-            .or_else(|flaw| self.stand_in(capture, index, flaw))
+            .or_else(|failure| self.stand_in(capture, index, failure))
     }
 
     #[cold]
-    fn stand_in(&self, capture: &Capture, index: usize, flaw: Flaw) -> Result<Value, Error> {
+    fn stand_in(
+        &self,
+        capture: &Capture,
+        index: usize,
+        failure: ConversionError,
+    ) -> Result<Value, Error> {
         let Column {
             converter,
             has_warned,
@@ -295,12 +300,14 @@ impl Table {
         let name = || format!("{}.{}", self.dotted, converter.column.name);
         let may_be_null =
             converter.column.is_nullable && !self.events.key_columns().contains(&index);
-        let (value, reason, outcome) = match flaw {
-            Flaw::Changed(value, reason) => (value, reason, ""),
-            Flaw::Inexpressible(reason) if may_be_null && capture.common.tolerates_values => {
+        let (value, reason, outcome) = match failure {
+            ConversionError::Changed(value, reason) => (value, reason, ""),
+            ConversionError::Inexpressible(reason)
+                if may_be_null && capture.common.tolerates_values =>
+            {
                 (Value::Null, reason, ", and became null")
             }
-            Flaw::Inexpressible(reason) => {
+            ConversionError::Inexpressible(reason) => {
                 return Err(Error::data(format!("a value of {} {reason}", name())));
             }
         };

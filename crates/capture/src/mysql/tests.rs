@@ -7,10 +7,10 @@ use super::binlog::{
     Begin, Event, FilePosition, GtidSet, Query, RowsEvent, Storage, TableMap, json_text,
 };
 use super::catalog::Catalog;
-use super::cell::{Cell, Civil};
+use super::cell::{Cell, CivilDateTime};
 use super::ddl::{self, Body, Session, Statement};
 use super::identity::check_place;
-use super::lookup::Proven;
+use super::lookup::ProvenDefinitions;
 use super::position::Position;
 use super::settings::Capture;
 use super::wire::Cursor;
@@ -434,9 +434,9 @@ fn deferred_checks_are_stored_with_the_definitions() {
 #[test]
 fn only_statements_that_add_are_undone() {
     let undone = |statement| {
-        let mut proven = Proven {
+        let mut proven = ProvenDefinitions {
             tables: catalog(&[statement]).tables,
-            ..Proven::default()
+            ..ProvenDefinitions::default()
         };
         proven.undo(&parse(statement));
         proven.tables
@@ -625,9 +625,12 @@ fn stored_values_are_read_exactly() {
     read(
         Storage::Date,
         "5dd00f",
-        Cell::Civil(Civil::new([2024, 2, 29, 0, 0, 0], 0)),
+        Cell::Civil(CivilDateTime::new([2024, 2, 29, 0, 0, 0], 0)),
     );
-    assert_eq!(Civil::new([2023, 2, 29, 0, 0, 0], 0).epoch_us(), None);
+    assert_eq!(
+        CivilDateTime::new([2023, 2, 29, 0, 0, 0], 0).epoch_us(),
+        None
+    );
 }
 
 #[test]

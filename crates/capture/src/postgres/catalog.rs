@@ -47,7 +47,7 @@ pub(super) struct Attribute {
 }
 
 /// A table as a snapshot reads it.
-pub(super) struct Published {
+pub(super) struct PublishedTable {
     pub(super) relation: Relation,
     pub(super) description: Description,
     /// The `FROM` and `WHERE` clauses for the published rows.
@@ -67,7 +67,7 @@ impl Description {
     }
 }
 
-impl Published {
+impl PublishedTable {
     /// Selects the columns, with null for those that no event has, since the role may lack the right to read them.
     ///
     /// With `after`, the key's columns are selected too, and order the rows. The rows start after
@@ -232,7 +232,7 @@ pub(super) async fn published(
     connection: &mut Connection,
     capture: &Capture,
     only: Option<&Name>,
-) -> Result<Vec<Published>, Error> {
+) -> Result<Vec<PublishedTable>, Error> {
     let listed = match capture.snapshot_mode {
         SnapshotMode::InitialOnly => format!(
             "(SELECT nspname schemaname, relname tablename FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
@@ -266,7 +266,7 @@ async fn read_published(
     capture: &Capture,
     name: Name,
     row: &Row,
-) -> Result<Published, Error> {
+) -> Result<PublishedTable, Error> {
     let id = row.text(2).parse().map_err(malformed)?;
     let identity = row.text(6).bytes().next().unwrap_or(b'd');
     let description = describe(connection, capture, id, None).await?;
@@ -327,7 +327,7 @@ async fn read_published(
         identity,
         columns: attributes.into_iter().map(column).collect(),
     };
-    Ok(Published {
+    Ok(PublishedTable {
         relation,
         description,
         rows,

@@ -16,7 +16,7 @@ use super::chunks::Chunks;
 use super::deferrable::TakenKeys;
 use super::lookup::Lookup;
 use super::pgoutput::{Message, Relation, Row, Transaction, malformed};
-use super::position::{Position, Resume};
+use super::position::{Position, ResumePoint};
 use super::settings::Capture;
 use super::source::{self, Origin};
 use super::table::Table;
@@ -29,13 +29,13 @@ const BEFORE_TRANSACTION: i64 = -1;
 
 pub(super) struct Changes<'c> {
     pub(super) capture: &'c Capture,
-    pub(super) resume: Resume,
+    pub(super) resume: ResumePoint,
     pub(super) batch: Batch,
     pub(super) lookup: Lookup<'c>,
     pub(super) shared: &'c SharedWatch,
     pub(super) chunks: Chunks<'c>,
     /// By id.
-    pub(super) tables: HashMap<u32, Followed<'c>>,
+    pub(super) tables: HashMap<u32, StreamedTable<'c>>,
     pub(super) transaction: Option<Transaction>,
     /// The name and position of the server from which this one got the transaction.
     upstream: Option<(String, i64)>,
@@ -50,7 +50,7 @@ pub(super) struct Changes<'c> {
 
 /// A table of the stream.
 #[derive(Default)]
-pub(super) struct Followed<'c> {
+pub(super) struct StreamedTable<'c> {
     /// `None` if it is published but not captured, or if the settings cannot be obeyed for it.
     pub(super) table: Option<Table<'c>>,
     /// A stopped table sends only its deletes, so that a later snapshot can correct its copies.
@@ -66,7 +66,7 @@ impl<'c> Changes<'c> {
     pub(super) fn new(
         capture: &'c Capture,
         shared: &'c SharedWatch,
-        resume: Resume,
+        resume: ResumePoint,
         chunks: Chunks<'c>,
     ) -> Self {
         Self {
@@ -186,7 +186,7 @@ impl<'c> Changes<'c> {
         let is_stopped = self.shared.lock().identity.stopped.contains_key(&name);
         let earlier = self.tables.insert(
             id,
-            Followed {
+            StreamedTable {
                 table: None,
                 is_stopped,
                 has_signals,
@@ -252,7 +252,7 @@ impl<'c> Changes<'c> {
         }
 
         // A copy may have to leave out a column now, or to tell its sinks a new label of an enum.
-        let Some(Followed {
+        let Some(StreamedTable {
             table: Some(table),
             has_new_label,
             ..
@@ -287,7 +287,7 @@ impl<'c> Changes<'c> {
                 .rewrites
                 .note_partition(table, partition, lsn)
         {
-            self.store_news()?;
+            self.store_pending_state()?;
         }
         Ok(())
     }
@@ -300,7 +300,7 @@ impl<'c> Changes<'c> {
     async fn complete(&mut self, id: u32, old: Option<&Row>, new: &mut Row) -> Result<(), Error> {
         let Some((
             transaction,
-            Followed {
+            StreamedTable {
                 table: Some(table),
                 is_stopped,
                 ..

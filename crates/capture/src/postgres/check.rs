@@ -4,14 +4,14 @@
 //! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
 //! where it behaves as Debezium does. A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to
 //! keep a whole database replicated. A publication is *managed* if Klamm adds the chosen tables to it. A table with a
-//! *fatal* flaw is not added.
+//! *fatal* defect is not added.
 
 use klamm_connect_api::{Error, Problem};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::catalog::{self, qualified};
 use super::connection::{Connection, TOO_MANY_SESSIONS};
-use super::identity::{Chosen, Publication, invalid_slot};
+use super::identity::{Publication, SelectedTable, invalid_slot};
 use super::pgoutput::{Column, Relation, malformed};
 use super::settings::{Capture, PublicationMode, SnapshotMode};
 use super::start::FAILOVER_VERSION;
@@ -183,35 +183,36 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Checks the chosen tables for flaws, and that the publication has them or can get them.
+    /// Checks the chosen tables for defects, and that the publication has them or can get them.
     async fn publication(&mut self, found: &Publication) -> Result<(), Error> {
         let capture = self.capture;
         // Without an include list, a publication that the user manages chooses the tables alone.
-        let is_wanted = |_: &Name, table: Chosen| {
+        let is_wanted = |_: &Name, table: SelectedTable| {
             table.is_published || found.is_managed || !capture.common.tables.includes_all()
         };
         // A copy starts with the tables that are fit, even with none.
         let is_copy = capture.common.coverage.is_copy();
         let mut missing = Vec::new();
-        for (name, flaw) in flaws::find(&mut self.connection, capture, found, is_wanted).await? {
+        for (name, defect) in flaws::find(&mut self.connection, capture, found, is_wanted).await? {
             let will_be_full = capture
                 .full_identities
                 .matches(&format!("{}.{}", name.0, name.1))?;
-            // The only remedy of a flaw is `REPLICA IDENTITY FULL`, which the task will set by itself for these
+            // The only remedy of a defect is `REPLICA IDENTITY FULL`, which the task will set by itself for these
             // tables.
-            let flaw = flaw.filter(|flaw| !will_be_full || flaw.remedy.is_none());
-            if flaw.as_ref().is_none_or(|flaw| !flaw.is_fatal) && !found.tables[&name].is_published
+            let defect = defect.filter(|defect| !will_be_full || defect.remedy.is_none());
+            if defect.as_ref().is_none_or(|defect| !defect.is_fatal)
+                && !found.tables[&name].is_published
             {
                 missing.push(name);
             }
-            if let Some(flaw) = flaw {
+            if let Some(defect) = defect {
                 // A copy, and a connector under Debezium's name, start without the table.
-                let mut problem = if flaw.is_fatal && !capture.is_debezium() && !is_copy {
-                    Problem::error(flaw.message)
+                let mut problem = if defect.is_fatal && !capture.is_debezium() && !is_copy {
+                    Problem::error(defect.message)
                 } else {
-                    Problem::warning(flaw.message)
+                    Problem::warning(defect.message)
                 };
-                if let Some(remedy) = flaw.remedy {
+                if let Some(remedy) = defect.remedy {
                     problem = problem.remedy(remedy);
                 }
                 self.problems.push(problem);
@@ -303,7 +304,11 @@ impl Check<'_> {
     }
 
     /// Checks that the settings can be obeyed for a table, and that the role may read the columns of its events.
-    async fn table(&mut self, name: &Name, Chosen { id, .. }: Chosen) -> Result<(), Error> {
+    async fn table(
+        &mut self,
+        name: &Name,
+        SelectedTable { id, .. }: SelectedTable,
+    ) -> Result<(), Error> {
         let capture = self.capture;
         let role = self.role.clone();
         let quoted = qualified(name);

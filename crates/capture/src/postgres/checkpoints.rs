@@ -16,7 +16,7 @@ pub(super) struct Commit {
 
 /// The log has passed the position of the last delivered transaction, and does not have it.
 #[derive(Debug, PartialEq)]
-pub(super) struct Diverged;
+pub(super) struct LogDivergence;
 
 pub(super) struct Checkpoints {
     /// The last delivered transaction, until the stream has repeated it.
@@ -42,10 +42,10 @@ impl Checkpoints {
         }
     }
 
-    pub(super) fn on_begin(&mut self, commit: Commit) -> Result<(), Diverged> {
+    pub(super) fn on_begin(&mut self, commit: Commit) -> Result<(), LogDivergence> {
         self.is_in_transaction = true;
         if self.awaited.take().is_some_and(|awaited| awaited != commit) {
-            Err(Diverged)
+            Err(LogDivergence)
         } else {
             Ok(())
         }
@@ -57,9 +57,9 @@ impl Checkpoints {
     }
 
     /// Without keepalives, the slot of quiet tables would keep the log of all others.
-    pub(super) fn on_keepalive(&mut self, lsn: i64) -> Result<(), Diverged> {
+    pub(super) fn on_keepalive(&mut self, lsn: i64) -> Result<(), LogDivergence> {
         if self.awaited.is_some_and(|awaited| lsn > awaited.lsn) {
-            return Err(Diverged);
+            return Err(LogDivergence);
         }
         if !self.is_in_transaction {
             self.received_lsn = self.received_lsn.max(lsn);
@@ -134,13 +134,13 @@ mod tests {
         let resumed = || Checkpoints::new(10, Some(LAST));
         assert_eq!(
             resumed().on_begin(Commit { lsn: 51, ..LAST }),
-            Err(Diverged)
+            Err(LogDivergence)
         );
         assert_eq!(
             resumed().on_begin(Commit { time_us: 8, ..LAST }),
-            Err(Diverged)
+            Err(LogDivergence)
         );
-        assert_eq!(resumed().on_keepalive(51), Err(Diverged));
+        assert_eq!(resumed().on_keepalive(51), Err(LogDivergence));
 
         let mut same = resumed();
         assert_eq!(

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use klamm_connect_api::{Error, SourceRecord};
 
 use super::batch::Batch;
-use super::catalog::{self, LOG_END, Published, qualified};
+use super::catalog::{self, LOG_END, PublishedTable, qualified};
 use super::connection::Connection;
 use super::hidden;
 use super::lookup::Lookup;
@@ -52,24 +52,24 @@ pub(super) struct Chunks<'c> {
     /// attempts. The other jobs do not wait for those.
     resting: HashMap<(Name, Option<String>), Instant>,
     /// The state of the current job in this task.
-    reading: Option<Reading<'c>>,
-    open: Option<Open>,
+    reading: Option<TableScan<'c>>,
+    open: Option<OpenChunk>,
     spools: Spools<Layout>,
 }
 
-struct Reading<'c> {
+struct TableScan<'c> {
     name: Name,
     /// The open writers that the first chunk waits for; `None` until they were asked for.
     writers: Option<Vec<String>>,
     /// Streamed transactions of the table that queries may not see yet.
     unseen: Vec<u32>,
-    source: Option<(Published, Table<'c>)>,
+    source: Option<(PublishedTable, Table<'c>)>,
     /// Less than the setting if the rows are large.
     rows: usize,
 }
 
 /// A chunk that waits for the stream.
-struct Open {
+struct OpenChunk {
     window: Window<Key, SourceRecord>,
     key_names: Vec<String>,
     end_lsn: i64,
@@ -82,7 +82,7 @@ struct Open {
     definition: Option<SourceRecord>,
 }
 
-impl Open {
+impl OpenChunk {
     fn new(
         rows: Vec<(Key, SourceRecord)>,
         key_names: Vec<String>,
@@ -295,7 +295,7 @@ impl<'c> Chunks<'c> {
         let has_other_failure = self.resting.keys().any(|(table, _)| *table == job.table);
 
         let subject = format!("snapshot of {}", qualified(&job.table));
-        let reading = self.reading.get_or_insert_with(|| Reading {
+        let reading = self.reading.get_or_insert_with(|| TableScan {
             name: job.table.clone(),
             writers: None,
             unseen: Vec::new(),
@@ -376,7 +376,7 @@ impl<'c> Chunks<'c> {
     }
 }
 
-impl<'c> Reading<'c> {
+impl<'c> TableScan<'c> {
     /// Reads the job's next chunk. `None` if the chunk has to wait.
     async fn next(
         &mut self,
@@ -386,11 +386,11 @@ impl<'c> Reading<'c> {
         spools: &mut Spools<Layout>,
         job: &Job,
         subject: &str,
-    ) -> Result<Option<Open>, Error> {
+    ) -> Result<Option<OpenChunk>, Error> {
         // An empty last chunk ends the job, as for a table that is dropped or no longer captured.
-        let nothing = || Open {
+        let nothing = || OpenChunk {
             is_given_up: true,
-            ..Open::new(Vec::new(), Vec::new(), None)
+            ..OpenChunk::new(Vec::new(), Vec::new(), None)
         };
 
         let connection = lookup.connection().await?;
@@ -575,7 +575,7 @@ async fn read_rows(
     select: &str,
     key_names: Vec<String>,
     limit: &mut usize,
-) -> Result<Open, Error> {
+) -> Result<OpenChunk, Error> {
     connection.start(&format!("{select} LIMIT {limit}")).await?;
 
     // The events of a chunk have no log position and no transaction.
@@ -608,7 +608,7 @@ async fn read_rows(
 
     let last = if is_last { None } else { rows.last() };
     let after = last.map(|(key, _)| key_names.iter().cloned().zip(key.clone()).collect());
-    Ok(Open::new(rows, key_names, after))
+    Ok(OpenChunk::new(rows, key_names, after))
 }
 
 /// Reads the next page of a table without a key. Its first one runs the query.
@@ -619,7 +619,7 @@ async fn read_page(
     select: &str,
     spools: &mut Spools<Layout>,
     job: &Job,
-) -> Result<Open, Error> {
+) -> Result<OpenChunk, Error> {
     let layout = (table.relation.id, table.relation.columns.clone());
     // There is no spool to fill if an earlier page has done that with the same layout.
     if let Some(spool) = spools.begin(job, layout) {
@@ -646,8 +646,8 @@ async fn read_page(
 
     // No change of the stream names a row without a key.
     let rows = records.into_iter().map(|record| (Key::new(), record));
-    Ok(Open {
+    Ok(OpenChunk {
         begins_numbers: page.first_number == 1,
-        ..Open::new(rows.collect(), Vec::new(), page.after)
+        ..OpenChunk::new(rows.collect(), Vec::new(), page.after)
     })
 }

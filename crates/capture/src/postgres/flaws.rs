@@ -7,9 +7,9 @@ use klamm_connect_api::Error;
 
 use super::catalog::qualified;
 use super::connection::Connection;
-use super::identity::{Chosen, Publication};
+use super::identity::{Publication, SelectedTable};
 use super::settings::Capture;
-use crate::engine::{Name, Taken, Topics};
+use crate::engine::{Name, TopicConflict, Topics};
 
 /// A condition on the table `c`: PostgreSQL would refuse its updates if it had `REPLICA IDENTITY FULL`.
 pub(super) const FULL_IS_HARMFUL: &str =
@@ -30,14 +30,14 @@ const USABLE_INDEX: &str = "(SELECT quote_ident(x.relname) FROM pg_index i JOIN 
             WHERE attrelid = c.oid AND attnum = i.indkey[place] AND (NOT attnotnull OR attgenerated <> ''))
     ORDER BY r.indisreplident DESC, r.indisprimary DESC, r.indnkeyatts, r.indexrelid LIMIT 1)";
 
-pub(super) struct Flaw {
+pub(super) struct TableDefect {
     pub(super) message: String,
     pub(super) remedy: Option<String>,
     /// The table is not added to the publication.
     pub(super) is_fatal: bool,
 }
 
-impl Flaw {
+impl TableDefect {
     pub(super) fn with_remedy(&self) -> String {
         match &self.remedy {
             Some(remedy) => format!("{}: {remedy}", self.message),
@@ -90,16 +90,16 @@ fn identity_statement(table: &str, index: &str, may_be_full: bool) -> Option<Str
     }
 }
 
-/// Returns the tables that `is_wanted` picks, each with its flaw.
+/// Returns the tables that `is_wanted` picks, each with its defect.
 pub(super) async fn find(
     connection: &mut Connection,
     capture: &Capture,
     publication: &Publication,
-    is_wanted: impl Fn(&Name, Chosen) -> bool,
-) -> Result<Vec<(Name, Option<Flaw>)>, Error> {
+    is_wanted: impl Fn(&Name, SelectedTable) -> bool,
+) -> Result<Vec<(Name, Option<TableDefect>)>, Error> {
     let mut tables = Vec::from_iter(&publication.tables);
     tables.retain(|(name, table)| table.is_published || is_wanted(name, **table));
-    // Published tables claim their topics first, even if they are not wanted, so a clash is the new table's flaw.
+    // Published tables claim their topics first, even if they are not wanted, so a clash is the new table's defect.
     tables.sort_by_key(|(_, table)| !table.is_published);
 
     let mut topics = Topics::default();
@@ -110,48 +110,52 @@ pub(super) async fn find(
             continue;
         }
 
-        let flaw = match claim {
+        let defect = match claim {
             // A copy finds the rows that a deferrable key makes it lose, and reads them again.
-            Ok(()) => flaw(connection, capture, *chosen, publication.has_roots)
+            Ok(()) => defect(connection, capture, *chosen, publication.has_roots)
                 .await?
-                .filter(|flaw| flaw.is_fatal || !capture.common.coverage.is_copy()),
-            Err(Taken { owner }) => Some(fatal(
+                .filter(|defect| defect.is_fatal || !capture.common.coverage.is_copy()),
+            Err(TopicConflict { owner }) => Some(fatal(
                 format!("would share its topic with {owner}; rename it"),
                 None,
             )),
         };
 
-        let named = |flaw: Flaw| {
-            let otherwise = if flaw.is_fatal {
+        let named = |defect: TableDefect| {
+            let otherwise = if defect.is_fatal {
                 ", or name it in table.exclude.list"
             } else {
                 ""
             };
-            Flaw {
-                message: format!("the table {} {}{otherwise}", qualified(name), flaw.message),
-                ..flaw
+            TableDefect {
+                message: format!(
+                    "the table {} {}{otherwise}",
+                    qualified(name),
+                    defect.message
+                ),
+                ..defect
             }
         };
-        found.push((name.clone(), flaw.map(named)));
+        found.push((name.clone(), defect.map(named)));
     }
     Ok(found)
 }
 
-fn fatal(message: String, remedy: Option<String>) -> Flaw {
-    Flaw {
+fn fatal(message: String, remedy: Option<String>) -> TableDefect {
+    TableDefect {
         message,
         remedy,
         is_fatal: true,
     }
 }
 
-/// Returns a table's gravest flaw. With `has_roots`, partitions are published under their table's name.
-async fn flaw(
+/// Returns a table's gravest defect. With `has_roots`, partitions are published under their table's name.
+async fn defect(
     connection: &mut Connection,
     capture: &Capture,
-    table: Chosen,
+    table: SelectedTable,
     has_roots: bool,
-) -> Result<Option<Flaw>, Error> {
+) -> Result<Option<TableDefect>, Error> {
     // Reads the index of the replica identity, or else the primary key: whether it is deferrable, and whether it has
     // a generated column.
     let query = format!(
@@ -179,7 +183,7 @@ async fn flaw(
     } else {
         harm(connection, table.id, has_roots).await?
     };
-    Ok(harm.or(key.filter(|key| key.text(0) == "t").map(|_| Flaw {
+    Ok(harm.or(key.filter(|key| key.text(0) == "t").map(|_| TableDefect {
         message:
             "has a deferrable primary key; a statement that shifts or swaps its values makes sinks lose rows"
                 .into(),
@@ -221,7 +225,7 @@ async fn harm(
     connection: &mut Connection,
     id: u32,
     has_roots: bool,
-) -> Result<Option<Flaw>, Error> {
+) -> Result<Option<TableDefect>, Error> {
     // Returns the table and then its partitions, each with its name, a word for its problem, and whether
     // `REPLICA IDENTITY FULL` would harm it.
     let query = format!(

@@ -31,7 +31,7 @@ use crate::limits::{DROPPED_TABLES_MAX, HALT_STORE_TIMEOUT};
 const PART: &str = "columns";
 
 #[derive(Default)]
-pub(super) struct Hidden {
+pub(super) struct HiddenColumns {
     state: CheckedTables,
     /// The state as its offset has it.
     stored: CheckedTables,
@@ -114,7 +114,7 @@ pub(super) async fn store_before_halt(
     halt
 }
 
-impl Hidden {
+impl HiddenColumns {
     pub(super) async fn load(
         capture: &Capture,
         context: &SourceTaskContext,
@@ -518,7 +518,7 @@ mod tests {
         ] {
             let relation = with_ssn(&today);
             for is_catalog_first in [false, true] {
-                let mut hidden = Hidden::default();
+                let mut hidden = HiddenColumns::default();
                 hidden.check_all(&capture, &[users()]).unwrap();
                 if is_catalog_first {
                     hidden.check(&capture, &today.name, &today).unwrap();
@@ -541,7 +541,7 @@ mod tests {
     fn a_snapshot_is_held_to_a_hidden_name_that_only_the_stream_has() {
         let capture = hiding(".*ssn");
         let renamed = layout(2, "copy", "id tax");
-        let mut hidden = Hidden::default();
+        let mut hidden = HiddenColumns::default();
         hidden.check_all(&capture, &[users()]).unwrap();
         hidden
             .check_streamed(&capture, &with_ssn(&renamed), Some(&renamed))
@@ -563,8 +563,8 @@ mod tests {
     }
 
     /// Returns the state of a task that has halted at these new tables and was restarted.
-    fn halted_at(capture: &Capture, tables: &[Layout]) -> Hidden {
-        let mut hidden = Hidden::default();
+    fn halted_at(capture: &Capture, tables: &[Layout]) -> HiddenColumns {
+        let mut hidden = HiddenColumns::default();
         hidden.check_all(capture, &[users()]).unwrap();
         assert!(hidden.check_all(capture, tables).unwrap_err().is_halt());
         hidden.state = CheckedTables::from_offset(&hidden.state.to_offset()).unwrap();
@@ -605,7 +605,7 @@ mod tests {
         let capture = hiding("public.users.ssn,.*card");
         for columns in ["id tax", "id tax card"] {
             let today = layout(2, "copy", columns);
-            let mut hidden = Hidden::default();
+            let mut hidden = HiddenColumns::default();
             hidden.check_all(&capture, &[users()]).unwrap();
             hidden
                 .check_streamed(&capture, &with_ssn(&today), Some(&today))
@@ -619,7 +619,7 @@ mod tests {
     #[test]
     fn an_offset_without_ids_still_guards_its_hidden_columns() {
         let capture = hiding("public.users.ssn");
-        let mut hidden = Hidden::default();
+        let mut hidden = HiddenColumns::default();
         hidden.check_all(&capture, &[users()]).unwrap();
 
         // This is the only key that earlier releases store.
@@ -634,7 +634,7 @@ mod tests {
     #[test]
     fn a_table_of_the_first_check_is_no_copy() {
         let capture = hiding("public.users.ssn");
-        let mut hidden = Hidden::default();
+        let mut hidden = HiddenColumns::default();
         hidden
             .check_all(&capture, &[users(), layout(2, "old", "id ssn")])
             .unwrap();

@@ -66,7 +66,7 @@ pub(super) struct Publication {
     /// The highest id of any table, chosen or not.
     pub(super) newest_id: u32,
     /// The tables that the settings choose, published or not.
-    pub(super) tables: BTreeMap<Name, Chosen>,
+    pub(super) tables: BTreeMap<Name, SelectedTable>,
     pub(super) memberships: BTreeMap<Name, Membership>,
     /// The tables that the settings would choose, but that a copy leaves to their extensions.
     pub(super) of_extensions: BTreeSet<Name>,
@@ -83,7 +83,7 @@ impl Publication {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Chosen {
+pub(super) struct SelectedTable {
     pub(super) id: u32,
     pub(super) is_published: bool,
     /// It is published through its schema or its parent, and so from its first row on.
@@ -372,7 +372,7 @@ mod tests {
         let table = |&(name, id, is_published): &(&str, u32, bool)| {
             (
                 ("public".to_owned(), name.to_owned()),
-                Chosen {
+                SelectedTable {
                     id,
                     is_published,
                     is_implied: false,

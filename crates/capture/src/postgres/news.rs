@@ -18,7 +18,7 @@ impl Changes<'_> {
     pub(super) fn stop(&mut self, id: u32, name: &Name, error: Error) -> Result<(), Error> {
         self.capture.refuse(name, &error)?;
         self.tables.entry(id).or_default().is_stopped = true;
-        self.store_news()?;
+        self.store_pending_state()?;
         self.store_identity(|identity| identity.stop(name, &error));
         Ok(())
     }
@@ -34,7 +34,7 @@ impl Changes<'_> {
     /// Adds the snapshots of the tables that the watch has found. It must be called before the
     /// identity is stored, since the tables are no longer new after that. It also stores new gaps
     /// and newly hidden columns.
-    pub(super) fn store_news(&mut self) -> Result<(), Error> {
+    pub(super) fn store_pending_state(&mut self) -> Result<(), Error> {
         let rewrites = self.shared.lock().rewrites.record(self.capture);
         self.batch.push_gaps(self.capture);
         for record in rewrites
@@ -65,7 +65,7 @@ impl Changes<'_> {
             .identity
             .note_name(id, name, transaction.commit_lsn)
         {
-            self.store_news()?;
+            self.store_pending_state()?;
             self.store_identity(|_| {});
         }
         Ok(())
@@ -97,7 +97,7 @@ impl Changes<'_> {
             // A waiting chunk may have a hidden column under its new name. The table may have a new name too.
             self.chunks.reopen(&layout.name);
             // Only the log has the former name, so it is stored before the offset that passes this change.
-            self.store_news()?;
+            self.store_pending_state()?;
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Changes<'_> {
             })
         });
 
-        match obeyed.and_then(|()| self.store_news()) {
+        match obeyed.and_then(|()| self.store_pending_state()) {
             Ok(()) => self.batch.push(self.chunks.record()),
             Err(error) => {
                 self.capture.warnings.set(
@@ -171,7 +171,7 @@ impl Changes<'_> {
             backlog.add_planned(jobs);
             Ok(())
         })?;
-        self.store_news()?;
+        self.store_pending_state()?;
         self.batch.push(self.chunks.record());
         self.resume_tables(&whole);
         Ok(())

@@ -19,7 +19,7 @@ pub(super) struct Position {
 
 /// The meaning of a stored offset for the stream.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Resume {
+pub(super) struct ResumePoint {
     /// Records up to here were delivered. The stream starts at its commit.
     pub(super) position: Position,
     /// The transaction of that record, which the stream has to repeat.
@@ -27,13 +27,13 @@ pub(super) struct Resume {
     /// The end of the transaction before it, for `source.sequence`.
     pub(super) previous_lsn: Option<i64>,
     /// The transaction in which Debezium has stopped.
-    pub(super) partial: Option<Partial>,
+    pub(super) partial: Option<PartialTransaction>,
     /// The highest position in an offset of Debezium.
     pub(super) debezium_lsn: Option<i64>,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Partial {
+pub(super) struct PartialTransaction {
     pub(super) transaction: u32,
     lsn: i64,
     /// The changes of the log entry `lsn` that Debezium has begun to deliver.
@@ -98,7 +98,7 @@ pub(super) fn is_malformed(offset: &Map) -> bool {
         })
 }
 
-impl Resume {
+impl ResumePoint {
     /// `None` for an offset within the first snapshot. The caller has refused an offset that [`is_malformed`].
     pub(super) fn from_offset(offset: &Map) -> Option<Self> {
         let number = |name| offset.get(name).and_then(Value::as_i64);
@@ -141,7 +141,7 @@ impl Resume {
         // One log entry may have several changes. An offset without their count stands for the first.
         let changes = number("lsn_events_processed").unwrap_or(1);
         let partial = match number("txId") {
-            Some(id) if is_change => Some(Partial {
+            Some(id) if is_change => Some(PartialTransaction {
                 transaction: id as u32,
                 lsn,
                 changes,
@@ -165,7 +165,7 @@ impl Resume {
     }
 }
 
-impl Partial {
+impl PartialTransaction {
     /// Returns how many records of the next change are known to be delivered. It is called once for each change.
     ///
     /// The records of one change share their offset in Debezium, so of its last change only the first is certain.
@@ -186,8 +186,8 @@ mod tests {
 
     use super::*;
 
-    fn resume(offset: &str) -> Option<Resume> {
-        Resume::from_offset(
+    fn resume(offset: &str) -> Option<ResumePoint> {
+        ResumePoint::from_offset(
             json::from_slice(offset.as_bytes())
                 .unwrap()
                 .as_map()
@@ -202,7 +202,7 @@ mod tests {
             lsn: 5,
             sequence: 1,
         };
-        let found = Resume::from_offset(&position.to_offset(Some(7), None)).unwrap();
+        let found = ResumePoint::from_offset(&position.to_offset(Some(7), None)).unwrap();
         assert_eq!(
             (found.position, found.delivered),
             (position, Some(Commit { lsn: 9, time_us: 7 }))
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn a_transaction_continues_after_debeziums_last_record() {
         let offset = r#"{"lsn_commit":40,"lsn":50,"lsn_events_processed":2,"messageType":"INSERT","txId":3}"#;
-        let Resume {
+        let ResumePoint {
             position,
             partial: Some(mut partial),
             ..

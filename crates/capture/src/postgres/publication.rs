@@ -1,4 +1,4 @@
-//! Reads the publication, and adds the chosen tables to it unless they have a [flaw](super::flaws).
+//! Reads the publication, and adds the chosen tables to it unless they have a [defect](super::flaws).
 //!
 //! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
 //! where it behaves as Debezium does. A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to
@@ -14,7 +14,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::catalog::{name_in, qualified};
 use super::connection::Connection;
-use super::identity::{Chosen, Identity, Publication};
+use super::identity::{Identity, Publication, SelectedTable};
 use super::pgoutput::malformed;
 use super::settings::{Capture, PublicationMode};
 use super::{flaws, membership};
@@ -102,7 +102,7 @@ pub(super) async fn read(
             // A user can still copy an extension's table by adding it to the publication.
             publication.of_extensions.remove(&name_in(&row));
             roots.extend(row.text(5).parse::<u32>().ok().filter(|root| *root != id));
-            let table = Chosen {
+            let table = SelectedTable {
                 id,
                 is_published: row.text(3) == "t",
                 is_implied: row.text(4) == "t",
@@ -123,7 +123,7 @@ pub(super) async fn read(
 
 /// Creates or extends the publication at the start of a task. It must be older than the slot.
 ///
-/// A flaw fails a connector that `is_new`, which means that it has no offsets. Under Debezium's name it does so only
+/// A defect fails a connector that `is_new`, which means that it has no offsets. Under Debezium's name it does so only
 /// if no table is left. Otherwise it only gets a warning, so that it cannot stop the other tables.
 pub(super) async fn prepare(
     connection: &mut Connection,
@@ -132,7 +132,7 @@ pub(super) async fn prepare(
     identity: &Identity,
     is_new: bool,
 ) -> Result<(), Error> {
-    let (missing, mut flaws) = review(connection, capture, publication, identity, true).await?;
+    let (missing, mut defects) = review(connection, capture, publication, identity, true).await?;
     let has_tables =
         !missing.is_empty() || publication.tables.values().any(|table| table.is_published);
     let may_be_empty = matches!(
@@ -141,8 +141,8 @@ pub(super) async fn prepare(
     );
     // A copy starts with the tables that are fit, even with none, and the others wait.
     let is_strict = is_new && !capture.common.coverage.is_copy();
-    if is_strict && !flaws.is_empty() && (!capture.is_debezium() || !has_tables) {
-        return Err(Error::new(flaws.swap_remove(0)));
+    if is_strict && !defects.is_empty() && (!capture.is_debezium() || !has_tables) {
+        return Err(Error::new(defects.swap_remove(0)));
     }
     if is_strict && !has_tables && !may_be_empty {
         return Err(Error::new(no_table(capture)));
@@ -248,7 +248,7 @@ pub(super) fn statement(
     Some(format!("CREATE PUBLICATION {name}{tables}{options}{mark}"))
 }
 
-/// Returns the tables to add, and the fatal flaws, which keep a table out. It shows all flaws in the status.
+/// Returns the tables to add, and the fatal defects, which keep a table out. It shows all defects in the status.
 async fn review(
     connection: &mut Connection,
     capture: &Capture,
@@ -257,7 +257,7 @@ async fn review(
     includes_published: bool,
 ) -> Result<(Vec<Name>, Vec<String>), Error> {
     // A known table that is not published was replaced, and stays out until the user asks for it.
-    let is_wanted = |name: &Name, table: Chosen| {
+    let is_wanted = |name: &Name, table: SelectedTable| {
         if table.is_published {
             includes_published
         } else {
@@ -267,18 +267,18 @@ async fn review(
 
     let mut missing = Vec::new();
     let mut messages = Vec::new();
-    for (name, flaw) in flaws::find(connection, capture, publication, is_wanted).await? {
+    for (name, defect) in flaws::find(connection, capture, publication, is_wanted).await? {
         let coverage = &capture.common.coverage;
-        let fatal = flaw.as_ref().filter(|flaw| flaw.is_fatal);
-        coverage.note_failure(&name, fatal.map(flaws::Flaw::with_remedy).as_deref());
-        match &flaw {
+        let fatal = defect.as_ref().filter(|defect| defect.is_fatal);
+        coverage.note_failure(&name, fatal.map(flaws::TableDefect::with_remedy).as_deref());
+        match &defect {
             // `note_failure` has put it into the state of the copy's table.
-            Some(flaw) if flaw.is_fatal && coverage.is_copy() => {}
-            Some(flaw) => capture.warnings.set(&qualified(&name), &flaw.message),
+            Some(defect) if defect.is_fatal && coverage.is_copy() => {}
+            Some(defect) => capture.warnings.set(&qualified(&name), &defect.message),
             None => capture.warnings.clear(&qualified(&name)),
         }
-        match flaw.filter(|flaw| flaw.is_fatal) {
-            Some(flaw) => messages.push(flaw.message),
+        match defect.filter(|defect| defect.is_fatal) {
+            Some(defect) => messages.push(defect.message),
             None if publication.tables[&name].is_published => {}
             None => missing.push(name),
         }
@@ -321,7 +321,7 @@ pub(super) async fn set_full_identities(
     capture: &Capture,
     publication: &Publication,
 ) -> Result<(), Error> {
-    for (name, Chosen { id, .. }) in &publication.tables {
+    for (name, SelectedTable { id, .. }) in &publication.tables {
         if !capture
             .full_identities
             .matches(&format!("{}.{}", name.0, name.1))?

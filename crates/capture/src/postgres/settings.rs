@@ -7,12 +7,12 @@ use klamm_connect_api::{Error, SourceRecord, Warnings};
 
 use super::connection::Server;
 use super::identity::Identity;
-use crate::engine::{Common, Filter, Name, Patterns, Style, choice, chosen};
+use crate::engine::{CommonSettings, Filter, Name, Patterns, Style, choice, chosen};
 
 const AUTOSET: &str = "replica.identity.autoset.values";
 
 pub(super) struct Capture {
-    pub(super) common: Common,
+    pub(super) common: CommonSettings,
     pub(super) server: Server,
     pub(super) slot: String,
     pub(super) slot_fails_over: bool,
@@ -77,7 +77,7 @@ impl Capture {
         };
 
         let shared = Server::config()
-            .and(Common::basic_config("SCHEMA"))
+            .and(CommonSettings::basic_config("SCHEMA"))
             .and(Filter::config("schema", "SCHEMA"))
             .define(
                 choice("snapshot.mode", SNAPSHOTS).doc("initial reads the existing rows first."),
@@ -115,7 +115,7 @@ impl Capture {
                     "disabled",
                 ])),
             Style::Debezium => shared
-                .and(Common::config("SCHEMA"))
+                .and(CommonSettings::config("SCHEMA"))
                 .and(Filter::config(
                     "message.prefix",
                     "the prefixes of logical decoding messages",
@@ -185,7 +185,7 @@ impl Capture {
         }
 
         Ok(Self {
-            common: Common::new(config, "postgresql", style)?,
+            common: CommonSettings::new(config, "postgresql", style)?,
             server: Server::new(config, style)?,
             publication: config
                 .get::<Option<String>>("publication.name")?

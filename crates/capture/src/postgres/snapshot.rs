@@ -13,12 +13,12 @@ use klamm_connect_api::unstable::MapModel;
 use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
 
 use super::batch::Batch;
-use super::catalog::{self, Published, qualified};
+use super::catalog::{self, PublishedTable, qualified};
 use super::connection::{Connection, SHUTTING_DOWN};
-use super::hidden::{self, Hidden};
+use super::hidden::{self, HiddenColumns};
 use super::identity::Identity;
 use super::pgoutput::{Row, malformed};
-use super::position::{Position, Resume, is_malformed};
+use super::position::{Position, ResumePoint, is_malformed};
 use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
@@ -44,7 +44,7 @@ pub(super) async fn take_alone(
         return Err(capture.halt("the stored offset is malformed"));
     }
     // An offset from which a stream could resume means that the snapshot is complete.
-    if Resume::from_offset(&offset).is_some() {
+    if ResumePoint::from_offset(&offset).is_some() {
         return Ok(());
     }
 
@@ -55,7 +55,7 @@ pub(super) async fn take_alone(
         .await?;
 
     // This halts the task if a rename since the last attempt would publish a hidden column.
-    let mut hidden = Hidden::load(capture, context).await?;
+    let mut hidden = HiddenColumns::load(capture, context).await?;
     if hidden.is_needed(capture) {
         let only_table = None;
         let published = catalog::published(&mut connection, capture, only_table).await?;
@@ -119,7 +119,7 @@ pub(super) async fn take(
         )
     });
     // If the offset's table is gone, only the order by name tells which tables are done. Otherwise none counts.
-    let is_done = |source: &Published| {
+    let is_done = |source: &PublishedTable| {
         order.is_none() && qualified(&source.relation.name).as_str() < text("snapshot_table")
     };
     let current = published
@@ -213,7 +213,7 @@ pub(super) async fn take(
             .await
             .map_err(|error| Error::new(&failed).caused_by(error))?
         {
-            snapshot.push(Held {
+            snapshot.push(PendingRow {
                 table: index,
                 row,
                 phase,
@@ -264,12 +264,12 @@ struct Snapshot<'s> {
     /// With the models of their offsets.
     tables: Vec<(Table<'s>, MapModel)>,
     /// The newest row. It is held back, since its event has to say whether it is the last.
-    held: Option<Held>,
+    held: Option<PendingRow>,
     records: Vec<SourceRecord>,
     batch: Batch,
 }
 
-struct Held {
+struct PendingRow {
     table: usize,
     row: Row,
     phase: Phase,
@@ -277,13 +277,15 @@ struct Held {
 
 impl Snapshot<'_> {
     /// Holds this row back, and emits the one before it.
-    fn push(&mut self, next: Held) -> Result<(), Error> {
+    fn push(&mut self, next: PendingRow) -> Result<(), Error> {
         let table = next.table;
         match self.held.replace(next) {
-            Some(held) if held.table != table && held.phase != Phase::First => self.emit(Held {
-                phase: Phase::LastInTable,
-                ..held
-            }),
+            Some(held) if held.table != table && held.phase != Phase::First => {
+                self.emit(PendingRow {
+                    phase: Phase::LastInTable,
+                    ..held
+                })
+            }
             Some(held) => self.emit(held),
             None => Ok(()),
         }
@@ -291,7 +293,7 @@ impl Snapshot<'_> {
 
     fn finish(&mut self) -> Result<(), Error> {
         if let Some(held) = self.held.take() {
-            self.emit(Held {
+            self.emit(PendingRow {
                 phase: Phase::Last,
                 ..held
             })?;
@@ -307,11 +309,11 @@ impl Snapshot<'_> {
     /// Adds a row's record to the batch, with the offset from which a restart continues.
     fn emit(
         &mut self,
-        Held {
+        PendingRow {
             table,
             mut row,
             phase,
-        }: Held,
+        }: PendingRow,
     ) -> Result<(), Error> {
         let (table, offsets) = &mut self.tables[table];
         if self.identity.stopped.contains_key(&table.relation.name) {

@@ -15,7 +15,7 @@ use klamm_connect_api::{Error, Outbox, SourceRecord};
 use postgres_protocol::escape::escape_identifier;
 
 use super::changes::Changes;
-use super::checkpoints::{Checkpoints, Commit, Diverged};
+use super::checkpoints::{Checkpoints, Commit, LogDivergence};
 use super::connection::Connection;
 use super::pgoutput::{Message, status_update};
 use super::settings::Capture;
@@ -89,7 +89,7 @@ impl<'c> Stream<'c> {
                     // An idle second connection would hold up a smart shutdown of the server.
                     self.changes.lookup.close_if_idle().await;
                     // Stores what the checks of the catalog have found, such as new tables.
-                    self.changes.store_news()?;
+                    self.changes.store_pending_state()?;
                     if has_room {
                         // Queues the snapshots that the signal topic or `klamm database copy` asks for.
                         self.changes.obey_topic()?;
@@ -160,7 +160,7 @@ impl<'c> Stream<'c> {
             Message::Keepalive { lsn, wants_reply } => {
                 self.checkpoints
                     .on_keepalive(lsn)
-                    .map_err(|Diverged| self.diverged())?;
+                    .map_err(|LogDivergence| self.diverged())?;
                 if wants_reply {
                     // A server that shuts down asks until all is flushed. A client that names no flushed position
                     // need only have received it.
@@ -178,7 +178,7 @@ impl<'c> Stream<'c> {
                 };
                 self.checkpoints
                     .on_begin(commit)
-                    .map_err(|Diverged| self.diverged())?;
+                    .map_err(|LogDivergence| self.diverged())?;
             }
             Message::Commit { end_lsn } => self.checkpoints.on_commit(end_lsn),
             _ => {}
@@ -226,7 +226,7 @@ impl<'c> Stream<'c> {
     }
 
     fn announce(&mut self) -> Result<(), Error> {
-        self.changes.store_news()?;
+        self.changes.store_pending_state()?;
         if let Some(lsn) = self
             .checkpoints
             .announce(self.outbox.sent() + self.changes.batch.len() as u64)

@@ -18,8 +18,8 @@ use klamm_connect_api::Error;
 
 use super::catalog::{LOG_END, qualified};
 use super::connection::{Connection, SHUTTING_DOWN};
-use super::hidden::{self, Hidden};
-use super::identity::{Chosen, Identity, Publication};
+use super::hidden::{self, HiddenColumns};
+use super::identity::{Identity, Publication, SelectedTable};
 use super::rewrites::{self, Rewrites};
 use super::settings::Capture;
 use super::{flaws, generated, inspection, membership, publication, unlogged};
@@ -35,12 +35,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 const COPY_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// The state that the watch and the stream share. Only the stream stores it.
-pub(super) struct SharedWatch(Mutex<Watched>);
+pub(super) struct SharedWatch(Mutex<WatchState>);
 
 #[derive(Default)]
-pub(super) struct Watched {
+pub(super) struct WatchState {
     pub(super) identity: Identity,
-    pub(super) hidden: Hidden,
+    pub(super) hidden: HiddenColumns,
     pub(super) rewrites: Rewrites,
     /// Tables that have joined the identity, and whose existing rows are not in the stream.
     pub(super) fresh: Vec<Name>,
@@ -60,7 +60,7 @@ pub(super) struct LogEnd {
     pub(super) time_ms: i64,
 }
 
-impl Watched {
+impl WatchState {
     /// Notes that the stream drops changes of a table. It may be filled under one name and then get a captured one.
     pub(super) fn pass_over(&mut self, id: u32) {
         self.passed_over.insert(id);
@@ -78,16 +78,16 @@ impl Watched {
 }
 
 impl SharedWatch {
-    pub(super) fn new(identity: Identity, hidden: Hidden, rewrites: Rewrites) -> Self {
-        Self(Mutex::new(Watched {
+    pub(super) fn new(identity: Identity, hidden: HiddenColumns, rewrites: Rewrites) -> Self {
+        Self(Mutex::new(WatchState {
             identity,
             hidden,
             rewrites,
-            ..Watched::default()
+            ..WatchState::default()
         }))
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Watched> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, WatchState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -210,7 +210,7 @@ impl Watch<'_> {
                 .identity
                 .adopt_tables(&found, |name| capture.may_follow(name))
             {
-                let Chosen {
+                let SelectedTable {
                     id,
                     is_implied,
                     is_rewritten,
@@ -231,7 +231,7 @@ impl Watch<'_> {
                 }
             }
 
-            // The warning of a table's flaw must not outlive the table.
+            // The warning of a table's defect must not outlive the table.
             let chosen = found.tables.keys().cloned().collect();
             for name in std::mem::replace(&mut self.chosen, chosen) {
                 if !found.tables.contains_key(&name) {
@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn a_table_that_was_filled_under_another_name_is_read_whichever_is_noticed_first() {
-        let (mut watched, name) = (Watched::default(), |table: &str| {
+        let (mut watched, name) = (WatchState::default(), |table: &str| {
             ("public".to_owned(), table.to_owned())
         });
         watched.pass_over(1);

@@ -4,7 +4,7 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::Settings;
 use klamm_iceberg::unstable::{Reader, Stored};
 
-use super::{Column, Layout, Reading, TableName, Tables, Visit};
+use super::{Column, Layout, Projection, RowVisitor, TableName, Tables};
 use crate::values::time::DAY_US;
 use crate::values::{Kind, Value, number, to_hex};
 
@@ -31,7 +31,12 @@ impl Tables for Iceberg {
         }))
     }
 
-    fn read(&mut self, reading: &Reading, _: Option<&str>, visit: Visit<'_>) -> Result<(), Error> {
+    fn read(
+        &mut self,
+        reading: &Projection,
+        _: Option<&str>,
+        visit: RowVisitor<'_>,
+    ) -> Result<(), Error> {
         let Layout { columns, from, .. } = &reading.layout;
         let names = Vec::from_iter(
             reading

@@ -58,15 +58,15 @@ pub(crate) struct Column {
 
 /// The columns of a table that a comparison reads.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Reading {
+pub(crate) struct Projection {
     pub(crate) table: TableName,
     pub(crate) layout: Layout,
     /// Indexes into the layout. The columns of the key that is compared come first.
     pub(crate) columns: Vec<usize>,
 }
 
-/// Gets the values of a row, in the order of [`Reading::columns`].
-pub(crate) type Visit<'v> = &'v mut dyn FnMut(Vec<Value>) -> Result<(), Error>;
+/// Gets the values of a row, in the order of [`Projection::columns`].
+pub(crate) type RowVisitor<'v> = &'v mut dyn FnMut(Vec<Value>) -> Result<(), Error>;
 
 pub(crate) trait Tables: Send {
     /// `None` if the table does not exist.
@@ -84,15 +84,15 @@ pub(crate) trait Tables: Send {
     /// Visits each row once, or the rows that meet a [condition](Tables::condition).
     fn read(
         &mut self,
-        reading: &Reading,
+        reading: &Projection,
         condition: Option<&str>,
-        visit: Visit<'_>,
+        visit: RowVisitor<'_>,
     ) -> Result<(), Error>;
 
     /// Returns a condition that the rows with these keys meet, and perhaps others.
     ///
     /// `None` unless it is sure to find them all. A row that a lookup misses would count as deleted, and then as equal.
-    fn condition(&self, _reading: &Reading, _keys: &[Vec<Value>]) -> Option<String> {
+    fn condition(&self, _reading: &Projection, _keys: &[Vec<Value>]) -> Option<String> {
         None
     }
 

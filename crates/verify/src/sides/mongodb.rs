@@ -6,7 +6,7 @@ use klamm_connect_api::config::Settings;
 use klamm_connect_api::{Context, Error};
 use tokio::runtime::Handle;
 
-use super::{Column, Layout, Login, Reading, TableName, Tables, Visit};
+use super::{Column, Layout, Login, Projection, RowVisitor, TableName, Tables};
 use crate::values::{Kind, Value, document, from_hex, to_hex};
 
 const ID: usize = 0;
@@ -55,9 +55,9 @@ impl Tables for MongoDb {
 
     fn read(
         &mut self,
-        reading: &Reading,
+        reading: &Projection,
         condition: Option<&str>,
-        visit: Visit<'_>,
+        visit: RowVisitor<'_>,
     ) -> Result<(), Error> {
         let filter = match condition.and_then(|digits| from_hex(digits.as_bytes())) {
             Some(bytes) => {
@@ -87,7 +87,7 @@ impl Tables for MongoDb {
     }
 
     /// The condition is the BSON of a filter, in hexadecimal digits.
-    fn condition(&self, _: &Reading, keys: &[Vec<Value>]) -> Option<String> {
+    fn condition(&self, _: &Projection, keys: &[Vec<Value>]) -> Option<String> {
         let id = |key: &Vec<Value>| match &key[..] {
             [Value::Bson(bytes)] => document::to_bson(bytes),
             _ => None,

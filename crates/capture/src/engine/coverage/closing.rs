@@ -22,7 +22,7 @@ use std::time::Instant;
 
 use klamm_connect_api::unstable::{SweepOrder, SweepOutcome, SweepStep};
 
-use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, Gap, GapLedger, Harm};
+use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, Gap, GapImpact, GapLedger};
 use crate::engine::Job;
 
 pub(crate) const NO_TOMBSTONES: &str = "the connector sends no tombstones";
@@ -169,7 +169,7 @@ impl Coverage {
             state.is_unstored = true;
             let is_closed = |gap: &mut Gap| {
                 let is_proven =
-                    problem.is_none() || (lacks_only_old_keys && gap.harm == Harm::Values);
+                    problem.is_none() || (lacks_only_old_keys && gap.harm == GapImpact::Values);
                 gap.table == table && !gap.is_lasting && is_proven
             };
             for gap in state.gaps.extract_if(.., is_closed) {

@@ -24,7 +24,7 @@ const NO_ID: u32 = 0;
 
 /// The last definition that was sent of a table. This is a stored format.
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Sent {
+pub(super) struct SentDefinition {
     /// The signature of the key; 0 before the first definition.
     key: u32,
     columns: Vec<Column>,
@@ -119,7 +119,7 @@ impl Coverage {
     }
 }
 
-impl Sent {
+impl SentDefinition {
     /// Returns when all rows of the table were last read, or 0 if that is not known.
     pub(super) fn read_ms(&self) -> i64 {
         self.compared_ms.or(self.first_ms).unwrap_or(0)

@@ -43,7 +43,7 @@ use self::copy_settings::CopySettings;
 pub(crate) use self::copy_settings::TypeFidelity;
 pub(crate) use self::copying::Seen;
 use self::copying::Work;
-use self::definitions::Sent;
+use self::definitions::SentDefinition;
 #[cfg(feature = "postgres")]
 pub(crate) use self::states::Inspection;
 use super::Patterns;
@@ -88,7 +88,7 @@ struct GapLedger {
     /// delete the keys without a newer record.
     orders: Vec<SweepOrder>,
     /// The definitions of the tables whose readers follow them, by `SCHEMA.TABLE`. This is a stored format.
-    sent: BTreeMap<String, Sent>,
+    sent: BTreeMap<String, SentDefinition>,
     /// The tables of a copy that foreign keys may have changed since their last snapshot. This is a stored format.
     cascaded: BTreeSet<String>,
     work: Work,
@@ -105,8 +105,8 @@ struct Gap {
     /// No snapshot of one table closes it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_lasting: bool,
-    #[serde(default, skip_serializing_if = "Harm::is_rows")]
-    harm: Harm,
+    #[serde(default, skip_serializing_if = "GapImpact::is_rows")]
+    harm: GapImpact,
     /// Its table's topic was deleted. Only a copy notes that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_of_topic: bool,
@@ -128,7 +128,7 @@ enum Remedy {
 /// What a gap has done to the copies of its table. This is a stored format.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Harm {
+enum GapImpact {
     /// They may lack rows, and keep rows that the table has lost.
     #[default]
     Rows,
@@ -138,7 +138,7 @@ enum Harm {
     Table,
 }
 
-impl Harm {
+impl GapImpact {
     fn is_rows(&self) -> bool {
         *self == Self::Rows
     }
@@ -250,17 +250,17 @@ impl Coverage {
         } else {
             Remedy::Snapshot
         };
-        self.add_gap(table, place, reason, Harm::Rows, remedy);
+        self.add_gap(table, place, reason, GapImpact::Rows, remedy);
     }
 
     /// Notes a gap in which one table may have changed without events. A copy closes it with a comparison.
     pub(crate) fn note_doubt(&self, table: &str, place: &str, reason: &str) {
-        self.add_gap(table, place, reason, Harm::Rows, Remedy::Comparison);
+        self.add_gap(table, place, reason, GapImpact::Rows, Remedy::Comparison);
     }
 
     /// Notes a gap that a snapshot does not close, since its cause remains.
     pub(crate) fn open_lasting_gap(&self, table: &str, place: &str, reason: &str) {
-        self.add_gap(table, place, reason, Harm::Rows, Remedy::Operator);
+        self.add_gap(table, place, reason, GapImpact::Rows, Remedy::Operator);
     }
 
     /// Notes that a table has given up its name.
@@ -270,10 +270,10 @@ impl Coverage {
             return self.forget_table(&mut self.state(), table);
         }
         let reason = "it was dropped or renamed, and its rows have no delete events";
-        self.add_gap(table, place, reason, Harm::Table, Remedy::Snapshot);
+        self.add_gap(table, place, reason, GapImpact::Table, Remedy::Snapshot);
     }
 
-    fn add_gap(&self, table: &str, place: &str, reason: &str, harm: Harm, remedy: Remedy) {
+    fn add_gap(&self, table: &str, place: &str, reason: &str, harm: GapImpact, remedy: Remedy) {
         let is_lasting = remedy == Remedy::Operator;
         // A running snapshot may have read its rows before this gap, so it can no longer close the table's gaps.
         self.state().give_up_closing(table);
@@ -302,15 +302,15 @@ impl Coverage {
         };
         for known in state.gaps.extract_if(.., is_replaced) {
             gap.is_doubt &= known.is_doubt;
-            if known.harm != Harm::Values {
-                gap.harm = Harm::Rows;
+            if known.harm != GapImpact::Values {
+                gap.harm = GapImpact::Rows;
             }
         }
 
         // The id is known if the log is read again, or if one statement opens two gaps.
         if let Some(known) = state.gaps.iter_mut().find(|known| known.id == gap.id) {
             // One statement may change values and lose rows too.
-            if known.harm == Harm::Values && harm != Harm::Values {
+            if known.harm == GapImpact::Values && harm != GapImpact::Values {
                 *known = gap;
                 state.is_unstored = true;
                 self.show(state);
@@ -398,7 +398,7 @@ impl Coverage {
                 "a change of its definition may have given existing rows other values without events, in {}",
                 columns.join(", ")
             );
-            self.add_gap(table, place, &reason, Harm::Values, Remedy::Comparison);
+            self.add_gap(table, place, &reason, GapImpact::Values, Remedy::Comparison);
         }
     }
 
@@ -411,7 +411,7 @@ impl Coverage {
                 "its earlier rows have no value under the new name of {}",
                 columns.join(", ")
             );
-            self.add_gap(table, place, &reason, Harm::Values, Remedy::Snapshot);
+            self.add_gap(table, place, &reason, GapImpact::Values, Remedy::Snapshot);
         }
     }
 
@@ -517,11 +517,11 @@ impl Coverage {
 
             let advice = match harm {
                 _ if *is_lasting => "Bring the copies up to date, and then",
-                Harm::Rows => {
+                GapImpact::Rows => {
                     "Request a snapshot of the table, which also deletes the rows that it has lost; or"
                 }
-                Harm::Values => "Request a snapshot of the table, or",
-                Harm::Table => {
+                GapImpact::Values => "Request a snapshot of the table, or",
+                GapImpact::Table => {
                     "If a table has that name again, request its snapshot. Otherwise keep or remove its copies, and"
                 }
             };

@@ -25,7 +25,7 @@ use crate::mongodb::failure::Failure;
 use crate::mongodb::server::Primary;
 
 /// A collection that the settings include.
-pub(super) struct Listed {
+pub(super) struct IncludedCollection {
     pub(super) database: String,
     pub(super) name: String,
     /// Views and time series have no change streams.
@@ -34,7 +34,7 @@ pub(super) struct Listed {
     pub(super) has_images: bool,
 }
 
-impl Listed {
+impl IncludedCollection {
     pub(super) fn full_name(&self) -> String {
         format!("{}.{}", self.database, self.name)
     }
@@ -68,7 +68,7 @@ pub(super) async fn databases(
 pub(super) async fn list(
     source: &Source,
     connection: &mut Connection,
-) -> Result<Vec<Listed>, Failure> {
+) -> Result<Vec<IncludedCollection>, Failure> {
     let mut listed = Vec::new();
     for database in databases(source, connection).await? {
         if !source.collections.includes_database(&database)? {
@@ -87,7 +87,7 @@ pub(super) async fn list(
                 .unwrap_or(false);
             let has_stream = collection.get_str("type")? == "collection";
             if source.collections.includes(&database, &name)? {
-                listed.push(Listed {
+                listed.push(IncludedCollection {
                     database: database.clone(),
                     name,
                     has_stream,
@@ -97,7 +97,7 @@ pub(super) async fn list(
         }
     }
 
-    listed.sort_by_key(Listed::full_name);
+    listed.sort_by_key(IncludedCollection::full_name);
     Ok(listed)
 }
 
@@ -214,7 +214,7 @@ impl Task<'_> {
     async fn copy_collection(
         &mut self,
         primary: &mut Primary,
-        collection: &Listed,
+        collection: &IncludedCollection,
         time: Timestamp,
     ) -> Result<(), Failure> {
         let name = Some(collection.full_name());

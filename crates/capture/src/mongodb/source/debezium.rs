@@ -10,7 +10,7 @@ use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Error, Outbox, Problem, Reader, SourceRecord, SourceTaskContext};
 
 use super::events::{Change, Collection};
-use super::position::{Inherited, Position, malformed};
+use super::position::{InheritedPosition, Position, malformed};
 use super::selection::literal;
 use super::{Form, Source};
 use crate::engine::{
@@ -402,19 +402,19 @@ pub(super) fn read_position(offset: &Map) -> Result<Position, Error> {
 }
 
 /// Reads an offset of Debezium's. `None` if its snapshot was not complete.
-pub(super) fn inherited(offset: &Map) -> Result<Option<Inherited>, Error> {
+pub(super) fn inherited(offset: &Map) -> Result<Option<InheritedPosition>, Error> {
     if offset.get(IS_COPYING).and_then(Value::as_bool) == Some(true) {
         return Ok(None);
     }
     if let Some(text) = offset.get(TOKEN).and_then(Value::as_str) {
-        return token(text).map(|token| Some(Inherited::Token(token)));
+        return token(text).map(|token| Some(InheritedPosition::Token(token)));
     }
     let number = |name: &str| u32::try_from(offset.get(name)?.as_i64()?).ok();
     let (time, increment) = number("sec")
         .filter(|sec| *sec > 0)
         .zip(number("ord"))
         .ok_or_else(malformed)?;
-    Ok(Some(Inherited::Time(Timestamp { time, increment })))
+    Ok(Some(InheritedPosition::Time(Timestamp { time, increment })))
 }
 
 /// Returns a stored token as Extended JSON. Older releases of Debezium stored only its digits.

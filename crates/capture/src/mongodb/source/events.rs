@@ -15,7 +15,7 @@ use klamm_connect_api::{Error, SourceRecord};
 
 use super::selection::Decisions;
 use super::{Form, Source};
-use crate::engine::{Job, Taken, Topics};
+use crate::engine::{Job, TopicConflict, Topics};
 use crate::limits::MONGODB_NAMES_MAX;
 use crate::mongodb::extended_json::{self, malformed};
 use crate::mongodb::from_bson;
@@ -237,7 +237,7 @@ impl<'s> Events<'s> {
             let new = is_included
                 .then(|| Collection::new(self.source.topic(database, collection), &name));
             if let Some(new) = &new
-                && let Err(Taken { owner }) = self.topics.claim(&new.topic, &name)
+                && let Err(TopicConflict { owner }) = self.topics.claim(&new.topic, &name)
             {
                 return Err(Error::halt(format!(
                     "{name} and {owner} would share the topic {}; leave one out with collection.exclude.list, and give it \

@@ -37,9 +37,9 @@ use klamm_connect_api::{
 pub(super) use self::debezium::DebeziumSource;
 use self::events::Events;
 use self::history::{History, halt};
-use self::position::{Inherited, Position};
+use self::position::{InheritedPosition, Position};
 use self::selection::{Collections, Fields};
-use self::unwanted::Unwanted;
+use self::unwanted::ExcludedNamespaces;
 pub(super) use self::vendor::VendorSource;
 use super::failure::{CANNOT_RESUME, Failure};
 use super::server::{Primary, Server};
@@ -92,11 +92,11 @@ struct Task<'s> {
     outbox: Outbox,
     warnings: Warnings,
     events: Events<'s>,
-    unwanted: Unwanted,
+    unwanted: ExcludedNamespaces,
     /// Moves only with the records before it: nothing that may fail lies between a change of it and `send`.
     position: Position,
     /// The position at which a Java connector has stopped. It is used only while `position` is new.
-    inherited: Option<Inherited>,
+    inherited: Option<InheritedPosition>,
     backlog: Backlog,
     /// The backlog as the last batch left it.
     sent_backlog: Backlog,
@@ -221,7 +221,7 @@ impl Reader for Source {
             source: &self,
             outbox,
             events: Events::new(&self),
-            unwanted: Unwanted::default(),
+            unwanted: ExcludedNamespaces::default(),
             position,
             inherited,
             signals: TopicSignals::start(&self.requests, &backlog, &warnings),
@@ -314,7 +314,7 @@ impl Source {
     }
 
     /// Returns Klamm's position, or else a new one and that of the Java connector.
-    fn read_offset(&self, offset: &Map) -> Result<(Position, Option<Inherited>), Error> {
+    fn read_offset(&self, offset: &Map) -> Result<(Position, Option<InheritedPosition>), Error> {
         Ok(match self.form {
             Form::Debezium if Position::is_own(offset) => (debezium::read_position(offset)?, None),
             Form::Debezium => (Position::default(), debezium::inherited(offset)?),
@@ -373,7 +373,7 @@ impl Task<'_> {
         self.copy(primary, history.time).await?;
         self.obey_settings(primary, copies_all).await?;
         // The server gets the names of the excluded collections, so that it does not send their events.
-        self.unwanted = Unwanted::list(self.source, &mut primary.connection).await?;
+        self.unwanted = ExcludedNamespaces::list(self.source, &mut primary.connection).await?;
         self.stream(primary).await
     }
 

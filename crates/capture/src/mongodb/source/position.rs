@@ -31,7 +31,7 @@ pub(super) struct Position {
 }
 
 /// The position of a Java connector whose copy was complete.
-pub(super) enum Inherited {
+pub(super) enum InheritedPosition {
     /// As Extended JSON.
     Token(String),
     Time(Timestamp),
@@ -96,10 +96,10 @@ impl Position {
     }
 
     /// Moves a new position to where another connector has stopped. That one has copied the collections of `lists`.
-    pub(super) fn inherit(&mut self, inherited: &Inherited, lists: &str) {
+    pub(super) fn inherit(&mut self, inherited: &InheritedPosition, lists: &str) {
         match inherited {
-            Inherited::Token(token) => self.resume_token = Some(token.clone()),
-            Inherited::Time(time) => {
+            InheritedPosition::Token(token) => self.resume_token = Some(token.clone()),
+            InheritedPosition::Time(time) => {
                 self.sec = time.time;
                 self.ord = time.increment;
             }

@@ -16,7 +16,7 @@ use crate::mongodb::connection::Connection;
 use crate::mongodb::failure::Failure;
 
 #[derive(Default)]
-pub(super) struct Unwanted {
+pub(super) struct ExcludedNamespaces {
     databases: BTreeSet<String>,
     /// By their databases, which are included.
     collections: BTreeMap<String, BTreeSet<String>>,
@@ -27,7 +27,7 @@ pub(super) struct Unwanted {
     bytes: usize,
 }
 
-impl Unwanted {
+impl ExcludedNamespaces {
     pub(super) async fn list(
         source: &Source,
         connection: &mut Connection,

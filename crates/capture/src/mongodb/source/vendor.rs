@@ -11,7 +11,7 @@ use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Error, Outbox, Problem, Reader, SourceRecord, SourceTaskContext};
 
 use super::events::Change;
-use super::position::{Inherited, Position, malformed};
+use super::position::{InheritedPosition, Position, malformed};
 use super::selection::literal;
 use super::{LOOK_UP, POST_IMAGE, Source};
 use crate::engine::{Coverage, choice, chosen};
@@ -270,7 +270,7 @@ pub(super) fn offset(position: &Position) -> Map {
 }
 
 /// Reads an offset of MongoDB's connector. `None` if its copy was not complete.
-pub(super) fn inherited(offset: &Map) -> Result<Option<Inherited>, Error> {
+pub(super) fn inherited(offset: &Map) -> Result<Option<InheritedPosition>, Error> {
     if offset.get(IS_COPYING).is_some() {
         return Ok(None);
     }
@@ -278,5 +278,5 @@ pub(super) fn inherited(offset: &Map) -> Result<Option<Inherited>, Error> {
         .get("_id")
         .and_then(Value::as_str)
         .ok_or_else(malformed)?;
-    Ok(Some(Inherited::Token(token.to_owned())))
+    Ok(Some(InheritedPosition::Token(token.to_owned())))
 }

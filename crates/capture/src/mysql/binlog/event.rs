@@ -8,7 +8,7 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::{Gtid, HEADER_BYTES};
-use crate::mysql::wire::{Cursor, Malformed, PACKET_BYTES_MAX, is_set, text};
+use crate::mysql::wire::{Cursor, DecodeError, PACKET_BYTES_MAX, is_set, text};
 
 /// The server's numbers for events.
 pub(crate) mod kind {
@@ -87,7 +87,7 @@ pub(crate) struct Event {
 
 impl Event {
     /// `bytes` are the header and the body, without a checksum.
-    pub(crate) fn new(mut bytes: Bytes) -> Result<Self, Malformed> {
+    pub(crate) fn new(mut bytes: Bytes) -> Result<Self, DecodeError> {
         let mut header = Cursor(&bytes);
         let time_s = header.little(4)? as u32;
         let kind = header.byte()?;
@@ -116,7 +116,7 @@ impl Event {
     }
 
     /// Returns the plain form of an event that MariaDB has compressed, and any other as it is.
-    pub(crate) fn inflated(self) -> Result<Self, Malformed> {
+    pub(crate) fn inflated(self) -> Result<Self, DecodeError> {
         // Only the statement's text or the rows are compressed. Parsing the event as a plain one finds their start,
         // and `rest` is moved there.
         let mut rest = Cursor(&self.body);
@@ -147,7 +147,7 @@ impl Event {
             .take(length)
             .read_to_end(&mut body);
         if read.ok() != Some(length as usize) {
-            return Err(Malformed);
+            return Err(DecodeError);
         }
 
         Ok(Self {
@@ -174,7 +174,7 @@ pub(crate) struct Begin {
 
 impl Begin {
     /// `None` if the event is of another kind.
-    pub(crate) fn parse(event: &Event) -> Result<Option<Self>, Malformed> {
+    pub(crate) fn parse(event: &Event) -> Result<Option<Self>, DecodeError> {
         let mut body = Cursor(&event.body);
         Ok(Some(match event.kind {
             kind::GTID | kind::ANONYMOUS_GTID => {
@@ -211,7 +211,7 @@ impl Begin {
     /// Parses a GTID event with a tag. Its fields are numbered: 1 is the server's UUID, 2 the
     /// transaction's number, 3 the tag, and 6 and 7 are the commit times on this and on the
     /// original server.
-    fn tagged(mut body: Cursor<'_>) -> Result<Self, Malformed> {
+    fn tagged(mut body: Cursor<'_>) -> Result<Self, DecodeError> {
         let mut uuid = [0; 16];
         let mut tag = String::new();
         let mut number = 0;
@@ -255,7 +255,7 @@ impl Begin {
 
     /// Parses MariaDB's GTID event: the number, the domain, the flags, perhaps the id of a group
     /// commit, and then the extra flags. An XA transaction has its id before those.
-    fn mariadb(mut body: Cursor<'_>, server: u32) -> Result<Self, Malformed> {
+    fn mariadb(mut body: Cursor<'_>, server: u32) -> Result<Self, DecodeError> {
         let number = body.little(8)?;
         let domain = body.little(4)? as u32;
         let flags = body.byte()?;
@@ -296,7 +296,7 @@ pub(crate) struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    pub(crate) fn parse(event: &'a Event) -> Result<Self, Malformed> {
+    pub(crate) fn parse(event: &'a Event) -> Result<Self, DecodeError> {
         let mut body = Cursor(&event.body);
         // The cast drops the execution time, which follows the thread's id.
         let thread = body.little(8)? as u32;
@@ -368,14 +368,14 @@ pub(crate) struct RowsEvent<'a> {
 }
 
 impl<'a> RowsEvent<'a> {
-    pub(crate) fn parse(kind: u8, body: &'a [u8]) -> Result<Self, Malformed> {
-        let change = RowChange::of(kind).ok_or(Malformed)?;
+    pub(crate) fn parse(kind: u8, body: &'a [u8]) -> Result<Self, DecodeError> {
+        let change = RowChange::of(kind).ok_or(DecodeError)?;
         let mut body = Cursor(body);
         let table_id = body.little(6)?;
         let _flags = body.take(2)?;
         // Version 2 of the event has extra data, whose length counts its own two bytes.
         if kind >= kind::WRITE {
-            let extra = body.little(2)?.checked_sub(2).ok_or(Malformed)?;
+            let extra = body.little(2)?.checked_sub(2).ok_or(DecodeError)?;
             body.take(extra as usize)?;
         }
 

@@ -9,8 +9,8 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
 
 use super::{
-    Begin, Event, FilePosition, GtidSet, Log, MappedColumn, Query, Reading, RowChange, RowsEvent,
-    Storage, TableMap, json_text, kind,
+    Begin, Event, FilePosition, GtidSet, Log, MappedColumn, Query, ReadOptions, RowChange,
+    RowsEvent, Storage, TableMap, json_text, kind,
 };
 use crate::engine::Name;
 use crate::mysql::catalog::Catalog;
@@ -20,7 +20,7 @@ use crate::mysql::ddl::{self, Session, Statement};
 use crate::mysql::definition::Definition;
 use crate::mysql::settings::Capture;
 use crate::mysql::table::Table;
-use crate::mysql::wire::{Connection, Cursor, Malformed, is_set};
+use crate::mysql::wire::{Connection, Cursor, DecodeError, is_set};
 use crate::parsers::{BinlogCell, BinlogRows, BinlogValue, Parsers};
 
 /// The answers to the two statements of [`Log::open`]: one column, one row with `NONE`, and then OK.
@@ -59,7 +59,7 @@ impl Parsers {
             connection,
             &FilePosition::default(),
             None,
-            Reading::default(),
+            ReadOptions::default(),
         )
         .await?;
 
@@ -92,10 +92,10 @@ impl Parsers {
 struct Tables {
     is_mariadb: bool,
     catalog: Catalog,
-    mapped: HashMap<u64, Mapped>,
+    mapped: HashMap<u64, MappedTable>,
 }
 
-struct Mapped {
+struct MappedTable {
     name: Name,
     map: TableMap,
     body: Bytes,
@@ -143,14 +143,14 @@ impl Tables {
                 let (id, description) = TableMap::split(&event.body)?;
                 let mut rest = Cursor(description);
                 let name = TableMap::name(&mut rest)?;
-                let map = TableMap::parse(rest, self.is_mariadb)?.ok_or(Malformed)?;
+                let map = TableMap::parse(rest, self.is_mariadb)?.ok_or(DecodeError)?;
                 Definition::of_map(&map, &Charsets::default());
                 let body = event.body.clone();
-                self.mapped.insert(id, Mapped { name, map, body });
+                self.mapped.insert(id, MappedTable { name, map, body });
             }
             other if RowChange::of(other).is_some() => {
                 let rows = RowsEvent::parse(other, &event.body)?;
-                let mapped = self.mapped.get(&rows.table_id).ok_or(Malformed)?;
+                let mapped = self.mapped.get(&rows.table_id).ok_or(DecodeError)?;
                 witness(&BinlogRows {
                     table_map: &mapped.body,
                     kind: event.kind,
@@ -164,14 +164,14 @@ impl Tables {
         Ok(0)
     }
 
-    fn read_rows(&self, mapped: &Mapped, mut event: RowsEvent<'_>) -> Result<usize, Error> {
-        let Mapped { name, map, .. } = mapped;
+    fn read_rows(&self, mapped: &MappedTable, mut event: RowsEvent<'_>) -> Result<usize, Error> {
+        let MappedTable { name, map, .. } = mapped;
         let charsets = Charsets::default();
         let definition = self
             .catalog
             .definition(name)
             .filter(|known| known.fits(map, self.is_mariadb, &charsets));
-        let table = Table::new(&CAPTURE, name, definition.ok_or(Malformed)?, &charsets)?;
+        let table = Table::new(&CAPTURE, name, definition.ok_or(DecodeError)?, &charsets)?;
 
         let storages: Vec<_> = map.columns.iter().map(|column| column.storage).collect();
         let mut images = 0;
@@ -224,7 +224,7 @@ fn first_images<'a>(map: &TableMap, event: &RowsEvent<'a>) -> Vec<Vec<BinlogCell
     images
 }
 
-fn image<'a>(map: &TableMap, rest: &mut Cursor<'a>) -> Result<Vec<BinlogCell<'a>>, Malformed> {
+fn image<'a>(map: &TableMap, rest: &mut Cursor<'a>) -> Result<Vec<BinlogCell<'a>>, DecodeError> {
     let nulls = rest.take(map.columns.len().div_ceil(8))?;
     let mut cells = Vec::new();
     for (index, column) in map.columns.iter().enumerate() {
@@ -240,7 +240,7 @@ fn image<'a>(map: &TableMap, rest: &mut Cursor<'a>) -> Result<Vec<BinlogCell<'a>
     Ok(cells)
 }
 
-fn value(column: &MappedColumn, rest: &mut Cursor<'_>) -> Result<BinlogValue, Malformed> {
+fn value(column: &MappedColumn, rest: &mut Cursor<'_>) -> Result<BinlogValue, DecodeError> {
     let is_json = matches!(
         column.storage,
         Storage::Large {

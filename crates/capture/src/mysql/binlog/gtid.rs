@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::mysql::wire::{Cursor, Malformed, text};
+use crate::mysql::wire::{Cursor, DecodeError, text};
 
 /// A server's UUID, and a tag that is mostly empty.
 pub(crate) type Origin = ([u8; 16], String);
@@ -201,7 +201,7 @@ impl GtidSet {
         bytes
     }
 
-    pub(crate) fn decode(mut bytes: Cursor<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn decode(mut bytes: Cursor<'_>) -> Result<Self, DecodeError> {
         let mut set = Self::default();
         let head = bytes.little(8)?;
         let has_tags = head >> 56 == 1;

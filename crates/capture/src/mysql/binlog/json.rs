@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use super::storage::decimal;
-use crate::mysql::cell::{Civil, code};
-use crate::mysql::wire::{Cursor, Malformed};
+use crate::mysql::cell::{CivilDateTime, code};
+use crate::mysql::wire::{Cursor, DecodeError};
 
 /// MySQL allows 100 levels.
 const DEPTH_MAX: usize = 150;
@@ -25,7 +25,7 @@ const DOUBLE: u8 = 11;
 const STRING: u8 = 12;
 const OPAQUE: u8 = 15;
 
-pub(crate) fn json_text(stored: &[u8]) -> Result<String, Malformed> {
+pub(crate) fn json_text(stored: &[u8]) -> Result<String, DecodeError> {
     // A NOT NULL column that was added later, or filled under INSERT IGNORE, is empty and reads as null.
     let Some((kind, value)) = stored.split_first() else {
         return Ok("null".to_owned());
@@ -45,9 +45,9 @@ struct Writer {
 }
 
 impl Writer {
-    fn value(&mut self, kind: u8, mut value: Cursor<'_>, depth: usize) -> Result<(), Malformed> {
+    fn value(&mut self, kind: u8, mut value: Cursor<'_>, depth: usize) -> Result<(), DecodeError> {
         if depth > DEPTH_MAX || self.text.len() > self.text_bytes_max {
-            return Err(Malformed);
+            return Err(DecodeError);
         }
 
         match kind {
@@ -58,7 +58,7 @@ impl Writer {
             LITERAL => self.put(
                 ["null", "true", "false"]
                     .get(usize::from(value.byte()?))
-                    .ok_or(Malformed)?,
+                    .ok_or(DecodeError)?,
             ),
             INT16 => self.put(value.signed(2)?),
             UINT16 => self.put(value.little(2)?),
@@ -69,7 +69,7 @@ impl Writer {
             DOUBLE => self.double(f64::from_le_bytes(value.array()?)),
             STRING => self.string(sized(&mut value)?),
             OPAQUE => self.opaque(value.byte()?, Cursor(sized(&mut value)?)),
-            _ => Err(Malformed),
+            _ => Err(DecodeError),
         }
     }
 
@@ -82,8 +82,8 @@ impl Writer {
         width: usize,
         bytes: &[u8],
         depth: usize,
-    ) -> Result<(), Malformed> {
-        let at = |offset: u64| bytes.get(offset as usize..).map(Cursor).ok_or(Malformed);
+    ) -> Result<(), DecodeError> {
+        let at = |offset: u64| bytes.get(offset as usize..).map(Cursor).ok_or(DecodeError);
         let mut values = Cursor(bytes);
         let count = values.little(width)? as usize;
         let _size = values.take(width)?;
@@ -117,8 +117,8 @@ impl Writer {
         self.put(if is_object { '}' } else { ']' })
     }
 
-    fn string(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
-        let text = std::str::from_utf8(bytes).map_err(|_| Malformed)?;
+    fn string(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        let text = std::str::from_utf8(bytes).map_err(|_| DecodeError)?;
         if bytes
             .iter()
             .all(|byte| !matches!(byte, ..b' ' | b'"' | b'\\'))
@@ -130,7 +130,7 @@ impl Writer {
     }
 
     /// Writes a number as Java does, since Debezium's documents have that form.
-    fn double(&mut self, number: f64) -> Result<(), Malformed> {
+    fn double(&mut self, number: f64) -> Result<(), DecodeError> {
         if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
             return self.put(format_args!("{number:?}"));
         }
@@ -143,7 +143,7 @@ impl Writer {
     }
 
     /// Writes a value of an SQL type as the server prints it.
-    fn opaque(&mut self, kind: u8, mut value: Cursor<'_>) -> Result<(), Malformed> {
+    fn opaque(&mut self, kind: u8, mut value: Cursor<'_>) -> Result<(), DecodeError> {
         if kind == code::DECIMAL {
             let [precision, scale] = value.array()?;
             return self.put(decimal(&mut value, precision, scale)?.to_plain_string());
@@ -156,7 +156,7 @@ impl Writer {
         let packed = value.signed(8)?;
         let bits = (packed.unsigned_abs() >> 24) as i64;
         let us = (packed.unsigned_abs() & 0xff_ffff) as i64;
-        let mut text = Civil::unpack(bits, us).to_string();
+        let mut text = CivilDateTime::unpack(bits, us).to_string();
         if kind == code::DATE {
             text.truncate(10);
         } else if kind == code::TIME {
@@ -171,13 +171,13 @@ impl Writer {
         self.string(text.as_bytes())
     }
 
-    fn put(&mut self, value: impl std::fmt::Display) -> Result<(), Malformed> {
-        write!(self.text, "{value}").map_err(|_| Malformed)
+    fn put(&mut self, value: impl std::fmt::Display) -> Result<(), DecodeError> {
+        write!(self.text, "{value}").map_err(|_| DecodeError)
     }
 }
 
 /// Reads bytes that follow their count, which has seven bits in each of its bytes.
-fn sized<'a>(value: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
+fn sized<'a>(value: &mut Cursor<'a>) -> Result<&'a [u8], DecodeError> {
     let mut count = 0;
     for shift in [0, 7, 14, 21, 28] {
         let byte = value.byte()?;
@@ -186,5 +186,5 @@ fn sized<'a>(value: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
             return value.take(count);
         }
     }
-    Err(Malformed)
+    Err(DecodeError)
 }

@@ -17,7 +17,7 @@ pub(super) use self::gtid::{Gtid, GtidSet, Uuid};
 pub(super) use self::json::json_text;
 pub(super) use self::storage::Storage;
 pub(super) use self::table_map::{MappedColumn, TableMap};
-use super::wire::{Connection, Cursor, Malformed, PACKET_BYTES_MAX, text};
+use super::wire::{Connection, Cursor, DecodeError, PACKET_BYTES_MAX, text};
 
 const DUMP: u8 = 0x12;
 const DUMP_GTID: u8 = 0x1e;
@@ -67,7 +67,7 @@ pub(super) fn file_number(file: &str) -> u64 {
 
 /// How to read the binlog. The default reads to its present end, and displaces no replica.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Reading {
+pub(super) struct ReadOptions {
     /// With an id, the log waits for new events.
     pub(super) replica_id: u32,
     /// MariaDB also sends the statement of each change.
@@ -92,7 +92,7 @@ impl Log {
         mut connection: Connection,
         place: &FilePosition,
         gtids: Option<&GtidSet>,
-        reading: Reading,
+        reading: ReadOptions,
     ) -> Result<Self, Error> {
         let [checksum] = connection.first("SELECT @@global.binlog_checksum").await?;
         // The session declares that it reads checksums, and asks for a heartbeat every 500 ms (in nanoseconds), each
@@ -144,7 +144,7 @@ impl Log {
             let Some(mut packet) = self.connection.item().await? else {
                 return Ok(None);
             };
-            packet.try_get_u8().map_err(|_| Malformed)?;
+            packet.try_get_u8().map_err(|_| DecodeError)?;
             let event = self.accept(packet)?;
             if event.kind != kind::PAYLOAD {
                 return Ok(Some(event.inflated()?));
@@ -163,13 +163,13 @@ impl Log {
 
     /// Verifies an event's checksum, parses its header, and moves the position past it.
     fn accept(&mut self, mut bytes: Bytes) -> Result<Event, Error> {
-        let kind = *bytes.get(KIND_OFFSET).ok_or(Malformed)?;
+        let kind = *bytes.get(KIND_OFFSET).ok_or(DecodeError)?;
         let length = bytes.len() as u64;
         let covered = bytes
             .len()
             .checked_sub(CHECKSUM_BYTES)
             .filter(|covered| *covered > KIND_OFFSET)
-            .ok_or(Malformed)?;
+            .ok_or(DecodeError)?;
         if kind == kind::FORMAT {
             // The byte before the checksum names the file's algorithm, and 1 is CRC-32. This event itself is not
             // verified, since the server changes its flags after it has computed the checksum.
@@ -186,7 +186,7 @@ impl Log {
             bytes.truncate(covered);
         }
 
-        let mut header = Cursor(bytes.get(END_OFFSET..HEADER_BYTES).ok_or(Malformed)?);
+        let mut header = Cursor(bytes.get(END_OFFSET..HEADER_BYTES).ok_or(DecodeError)?);
         let end = header.little(4)?;
         let flags = header.little(2)?;
         let mut event = Event::new(bytes)?;
@@ -228,12 +228,12 @@ impl Log {
             return Ok(None);
         }
 
-        let length = Cursor(bytes.get(SIZE_OFFSET..).ok_or(Malformed)?).little(4)? as usize;
+        let length = Cursor(bytes.get(SIZE_OFFSET..).ok_or(DecodeError)?).little(4)? as usize;
         decoder
             .take(length.clamp(HEADER_BYTES, PACKET_BYTES_MAX) as u64 - HEADER_BYTES as u64)
             .read_to_end(&mut bytes)?;
         if bytes.len() != length {
-            return Err(Malformed.into());
+            return Err(DecodeError.into());
         }
 
         Ok(Some(Event {
@@ -261,7 +261,7 @@ fn request(
     is_mariadb: bool,
     place: &FilePosition,
     gtids: Option<&GtidSet>,
-    reading: Reading,
+    reading: ReadOptions,
 ) -> Result<(u8, Vec<u8>), Error> {
     let id = reading.replica_id.to_le_bytes();
     let mut flags = if reading.replica_id == 0 {

@@ -5,8 +5,8 @@
 
 use klamm_connect_api::data::Decimal;
 
-use crate::mysql::cell::{Cell, Civil, code};
-use crate::mysql::wire::{Cursor, Malformed};
+use crate::mysql::cell::{Cell, CivilDateTime, code};
+use crate::mysql::wire::{Cursor, DecodeError};
 
 /// Widths are in bytes, and a number with a time is the digits of its fraction.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -53,14 +53,14 @@ pub(crate) enum Storage {
 
 impl Storage {
     /// Reads a column's part of a table map's metadata. `None` for a type that is not known here.
-    pub(crate) fn parse(kind: u8, metadata: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
+    pub(crate) fn parse(kind: u8, metadata: &mut Cursor<'_>) -> Result<Option<Self>, DecodeError> {
         // Reads one byte, which must not exceed the servers' limit for that size or number of digits.
         let mut up_to = |max: u8| {
             metadata.byte().and_then(|byte| {
                 if byte <= max {
                     Ok(byte)
                 } else {
-                    Err(Malformed)
+                    Err(DecodeError)
                 }
             })
         };
@@ -110,13 +110,13 @@ impl Storage {
         }))
     }
 
-    /// Reads one value that is not NULL. A `Civil` is built from year, month, day, hour, minute and second, and a
+    /// Reads one value that is not NULL. A `CivilDateTime` is built from year, month, day, hour, minute and second, and a
     /// `Cell::time` from a sign, hours, minutes and seconds. The last argument of both is the microseconds.
     pub(crate) fn read<'a>(
         self,
         row: &mut Cursor<'a>,
         is_unsigned: bool,
-    ) -> Result<Cell<'a>, Malformed> {
+    ) -> Result<Cell<'a>, DecodeError> {
         Ok(match self {
             Self::Integer { width } => Cell::integer(row, width.into(), is_unsigned)?,
             Self::Char { bytes_max } | Self::VarChar { bytes_max } => {
@@ -135,14 +135,15 @@ impl Storage {
             Self::Date => {
                 // The day has the lowest five bits, the month the next four, and the year the rest.
                 let bits = row.little(3)? as i64;
-                Cell::Civil(Civil::new(
+                Cell::Civil(CivilDateTime::new(
                     [bits >> 9, bits >> 5 & 15, bits & 31, 0, 0, 0],
                     0,
                 ))
             }
-            Self::DateTime(digits) => {
-                Cell::Civil(Civil::unpack(row.big(5)? as i64, fraction_us(row, digits)?))
-            }
+            Self::DateTime(digits) => Cell::Civil(CivilDateTime::unpack(
+                row.big(5)? as i64,
+                fraction_us(row, digits)?,
+            )),
             Self::Timestamp(digits) => {
                 Cell::Instant(row.big(4)? as i64 * 1_000_000 + fraction_us(row, digits)?)
             }
@@ -181,7 +182,7 @@ impl Storage {
                 for part in &mut parts[1..] {
                     *part %= 100;
                 }
-                Cell::Civil(Civil::new(parts, 0))
+                Cell::Civil(CivilDateTime::new(parts, 0))
             }
         })
     }
@@ -190,7 +191,7 @@ impl Storage {
 /// The microseconds in one unit of a fraction, by the fraction's width.
 const US_PER_UNIT: [i64; 4] = [0, 10_000, 100, 1];
 
-fn fraction_us(row: &mut Cursor<'_>, digits: u8) -> Result<i64, Malformed> {
+fn fraction_us(row: &mut Cursor<'_>, digits: u8) -> Result<i64, DecodeError> {
     let width = usize::from(digits).div_ceil(2);
     Ok(row.big(width)? as i64 * US_PER_UNIT[width])
 }
@@ -201,12 +202,12 @@ pub(super) fn decimal(
     row: &mut Cursor<'_>,
     precision: u8,
     scale: u8,
-) -> Result<Decimal, Malformed> {
+) -> Result<Decimal, DecodeError> {
     // The bytes of a group, by its number of digits.
     const WIDTHS: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
-    let whole = usize::from(precision.checked_sub(scale).ok_or(Malformed)?);
+    let whole = usize::from(precision.checked_sub(scale).ok_or(DecodeError)?);
     let fraction = usize::from(scale);
-    let is_negative = row.0.first().ok_or(Malformed)? & 0x80 == 0;
+    let is_negative = row.0.first().ok_or(DecodeError)? & 0x80 == 0;
     let groups = [whole % 9]
         .into_iter()
         .chain(std::iter::repeat_n(9, whole / 9 + fraction / 9))
@@ -224,7 +225,7 @@ pub(super) fn decimal(
             row.big(WIDTHS[digits])? ^ inverted ^ (std::mem::take(&mut sign_bit) << (bits - 8));
         let base = 10u64.pow(digits as u32);
         match precision {
-            _ if group >= base => return Err(Malformed),
+            _ if group >= base => return Err(DecodeError),
             ..=38 => small = small * i128::from(base) + i128::from(group),
             _ => large += &format!("{group:0digits$}"),
         }
@@ -238,5 +239,5 @@ pub(super) fn decimal(
     }
     format!("{}{large}E-{scale}", if is_negative { "-" } else { "" })
         .parse()
-        .map_err(|_| Malformed)
+        .map_err(|_| DecodeError)
 }

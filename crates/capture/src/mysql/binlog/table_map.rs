@@ -9,7 +9,7 @@
 use super::Storage;
 use crate::engine::Name;
 use crate::mysql::cell::code;
-use crate::mysql::wire::{Cursor, Malformed, is_set, text};
+use crate::mysql::wire::{Cursor, DecodeError, is_set, text};
 
 // The types of the optional fields.
 const SIGNEDNESS: u8 = 1;
@@ -44,13 +44,13 @@ pub(crate) struct TableMap {
 
 impl TableMap {
     /// Returns the number by which rows refer to the table, and the bytes that describe it.
-    pub(crate) fn split(body: &[u8]) -> Result<(u64, &[u8]), Malformed> {
+    pub(crate) fn split(body: &[u8]) -> Result<(u64, &[u8]), DecodeError> {
         let mut body = Cursor(body);
-        Ok((body.little(6)?, body.0.get(2..).ok_or(Malformed)?))
+        Ok((body.little(6)?, body.0.get(2..).ok_or(DecodeError)?))
     }
 
-    pub(crate) fn name(description: &mut Cursor<'_>) -> Result<Name, Malformed> {
-        let mut part = || -> Result<String, Malformed> {
+    pub(crate) fn name(description: &mut Cursor<'_>) -> Result<Name, DecodeError> {
+        let mut part = || -> Result<String, DecodeError> {
             let name = text(description.prefixed(1)?);
             let _terminator = description.byte()?;
             Ok(name)
@@ -59,7 +59,10 @@ impl TableMap {
     }
 
     /// Reads what follows the name. `None` if a column has a type that is not known here.
-    pub(crate) fn parse(mut body: Cursor<'_>, is_mariadb: bool) -> Result<Option<Self>, Malformed> {
+    pub(crate) fn parse(
+        mut body: Cursor<'_>,
+        is_mariadb: bool,
+    ) -> Result<Option<Self>, DecodeError> {
         let kinds = body.counted()?;
         let mut metadata = Cursor(body.counted()?);
         let mut map = Self::default();
@@ -97,7 +100,12 @@ impl TableMap {
     }
 
     /// Reads an optional field. It has an item for each column of certain types.
-    fn add(&mut self, field: u8, mut items: Cursor<'_>, is_mariadb: bool) -> Result<(), Malformed> {
+    fn add(
+        &mut self,
+        field: u8,
+        mut items: Cursor<'_>,
+        is_mariadb: bool,
+    ) -> Result<(), DecodeError> {
         // Whether the server writes an item of this field for such a column. Unknown fields match no column.
         let is_meant = |storage: Storage| match (field, storage) {
             (
@@ -187,7 +195,7 @@ impl TableMap {
             if is_key {
                 self.primary_key.push(index);
             } else {
-                columns.get_mut(index).ok_or(Malformed)?.collation = Some(second as u16);
+                columns.get_mut(index).ok_or(DecodeError)?.collation = Some(second as u16);
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 //!
 //! `eat` consumes keywords if they come next, and `is_at` only looks at them.
 
-use super::column::{self, Declared, Key, NO_COLUMN, Position};
+use super::column::{self, ColumnDeclaration, Key, NO_COLUMN, Position};
 use super::tokens::Tokens;
 use crate::engine::Name;
 use crate::mysql::definition::{Column, Definition};
@@ -10,12 +10,12 @@ use crate::mysql::definition::{Column, Definition};
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Change {
     Add {
-        declared: Declared,
+        declared: ColumnDeclaration,
         if_missing: bool,
     },
     Replace {
         old: String,
-        declared: Declared,
+        declared: ColumnDeclaration,
         if_exists: bool,
     },
     Drop {
@@ -235,11 +235,11 @@ impl Definition {
             match change {
                 Change::AddKey(key)
                 | Change::Add {
-                    declared: Declared { key: Some(key), .. },
+                    declared: ColumnDeclaration { key: Some(key), .. },
                     ..
                 }
                 | Change::Replace {
-                    declared: Declared { key: Some(key), .. },
+                    declared: ColumnDeclaration { key: Some(key), .. },
                     ..
                 } => table.add_key(key)?,
                 Change::Charset {
@@ -274,7 +274,7 @@ impl Definition {
 
     /// Drops and changes the old columns, and returns the columns that are still to be placed. `None` if a clause
     /// names a column that the table lacks.
-    fn change_columns<'c>(&mut self, changes: &'c [Change]) -> Option<Vec<&'c Declared>> {
+    fn change_columns<'c>(&mut self, changes: &'c [Change]) -> Option<Vec<&'c ColumnDeclaration>> {
         // Both lists keep the old indexes. A moved column is `None` in `columns`, but keeps its
         // name for the key.
         let mut columns = Vec::from_iter(self.columns.iter().cloned().map(Some));
@@ -339,7 +339,7 @@ impl Definition {
     }
 
     /// Returns the declared column, with the table's character set if it names none.
-    fn completed(&self, declared: &Declared) -> Column {
+    fn completed(&self, declared: &ColumnDeclaration) -> Column {
         let mut column = declared.column.clone();
         if column.has_text() && column.charset.is_none() {
             column.charset.clone_from(&self.charset);
@@ -371,7 +371,7 @@ impl Definition {
             match change {
                 Change::Add {
                     declared:
-                        Declared {
+                        ColumnDeclaration {
                             column, key: None, ..
                         },
                     if_missing: false,

@@ -40,7 +40,7 @@ pub(crate) enum Position {
 
 /// A column, and what its definition says about the table.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Declared {
+pub(crate) struct ColumnDeclaration {
     pub(crate) column: Column,
     pub(crate) key: Option<Key>,
     pub(crate) position: Option<Position>,
@@ -87,10 +87,10 @@ pub(super) fn key_columns(mut tokens: Tokens<'_>) -> Option<Vec<String>> {
         .collect()
 }
 
-pub(super) fn column(mut tokens: Tokens<'_>) -> Option<Declared> {
+pub(super) fn column(mut tokens: Tokens<'_>) -> Option<ColumnDeclaration> {
     let name = tokens.column()?;
     let is_serial = tokens.is_at(&["SERIAL"]);
-    let mut declared = Declared {
+    let mut declared = ColumnDeclaration {
         column: data_type(&mut tokens, name)?,
         key: None,
         position: None,
@@ -174,7 +174,7 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
 }
 
 /// Reads one attribute. Any that decides nothing here is skipped word by word.
-fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
+fn attribute(tokens: &mut Tokens<'_>, declared: &mut ColumnDeclaration) -> Option<()> {
     let column = &mut declared.column;
     let own_key = |index: &str| {
         Some(Key {
@@ -241,7 +241,7 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
     Some(())
 }
 
-fn make_serial(declared: &mut Declared) {
+fn make_serial(declared: &mut ColumnDeclaration) {
     let column = &mut declared.column;
     column.is_nullable = false;
     column.is_automatic = true;

@@ -4,7 +4,7 @@
 //! or to replace a NULL, but it still rounds.
 
 use super::Change;
-use super::column::Declared;
+use super::column::ColumnDeclaration;
 use crate::mysql::definition::{Column, Definition, Family, plain};
 
 /// STRICT_TRANS_TABLES and STRICT_ALL_TABLES.
@@ -93,13 +93,13 @@ fn suspect(change: &Change) -> Option<String> {
 
 /// Whether a new column has other values than NULL in the existing rows.
 fn fills_rows(
-    Declared {
+    ColumnDeclaration {
         column,
         key,
         has_computed_default,
         is_generated,
         ..
-    }: &Declared,
+    }: &ColumnDeclaration,
 ) -> bool {
     let is_primary = key.as_ref().is_some_and(|key| key.index == "PRIMARY");
     let has_default = column.default.is_some() || *has_computed_default;

@@ -24,7 +24,7 @@ pub(super) struct Cascades(BTreeMap<Name, Vec<ForeignKey>>);
 
 /// The tables that the changes of one table reach, as `DATABASE.TABLE`.
 #[derive(Default)]
-pub(super) struct Reach {
+pub(super) struct CascadeTargets {
     pub(super) of_delete: BTreeSet<String>,
     pub(super) of_update: BTreeSet<String>,
     /// An update reaches its tables only if it changes one of these columns.
@@ -38,14 +38,14 @@ enum Cause<'k> {
 }
 
 impl Cascades {
-    fn reach(&self, parent: &Name) -> Reach {
+    fn reach(&self, parent: &Name) -> CascadeTargets {
         let mut columns = Vec::new();
         for (_, key) in self.keys_to(parent) {
             if key.on_update.is_some() {
                 columns.extend_from_slice(&key.parent_columns);
             }
         }
-        Reach {
+        CascadeTargets {
             of_delete: self.descendants(parent, Cause::Delete),
             of_update: self.descendants(parent, Cause::Update { columns: &columns }),
             columns,
@@ -96,9 +96,9 @@ impl<'k> Cause<'k> {
 
 impl Stream<'_> {
     /// Returns the tables that a copy has to read again after changes of this one, which need not be captured.
-    pub(super) async fn reach(&mut self, name: &Name) -> Result<Reach, Error> {
+    pub(super) async fn reach(&mut self, name: &Name) -> Result<CascadeTargets, Error> {
         if !self.follows_cascades() {
-            return Ok(Reach::default());
+            return Ok(CascadeTargets::default());
         }
 
         let known = &mut self.cascades.0;

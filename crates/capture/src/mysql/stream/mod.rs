@@ -33,7 +33,7 @@ use self::definitions::Checks;
 use self::lag::Lag;
 use self::rollback::Mark;
 use self::rows::Mapping;
-use self::xa::{Held, Prepared};
+use self::xa::{PreparedTransactions, XaTransaction};
 use super::binlog::{Begin, Event, FilePosition, Gtid, GtidSet, Log, kind};
 use super::catalog::Catalog;
 use super::database::{Database, PING_INTERVAL};
@@ -63,7 +63,7 @@ pub(super) struct Stream<'c> {
     transaction: Option<Transaction>,
     /// By the ids that the binlog gives to tables.
     mappings: HashMap<u64, Mapping>,
-    prepared: Prepared,
+    prepared: PreparedTransactions,
     chunks: Chunks,
     batch: Batch,
     heartbeat_due: Instant,
@@ -109,7 +109,7 @@ struct Transaction {
     savepoints: HashMap<String, Mark>,
     counts: TransactionCounts,
     /// The events of an XA transaction, which wait for its decision.
-    held: Option<Held>,
+    held: Option<XaTransaction>,
 }
 
 impl Transaction {
@@ -176,7 +176,7 @@ impl<'c> Stream<'c> {
             topics: Topics::default(),
             transaction: None,
             mappings: HashMap::new(),
-            prepared: Prepared::default(),
+            prepared: PreparedTransactions::default(),
             chunks,
             batch,
             heartbeat_due: now,
@@ -334,7 +334,7 @@ impl<'c> Stream<'c> {
             None
         };
         let held = is_xa.then(|| {
-            Held::new(FilePosition {
+            XaTransaction::new(FilePosition {
                 pos: event.start,
                 ..place.clone()
             })

@@ -10,14 +10,14 @@ use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;
 
 use super::Stream;
-use super::cascades::Reach;
+use super::cascades::CascadeTargets;
 use crate::engine::{Change, Name, Op, Phase};
 use crate::limits::MAPPINGS_MAX;
 use crate::mysql::binlog::{Event, RowChange, RowsEvent, Storage, TableMap, kind};
 use crate::mysql::definition::Definition;
 use crate::mysql::settings::{Capture, Origin};
 use crate::mysql::table::{Table, dotted};
-use crate::mysql::wire::{Cursor, Malformed, text};
+use crate::mysql::wire::{Cursor, DecodeError, text};
 
 /// The meaning of a table's id.
 pub(super) struct Mapping {
@@ -26,7 +26,7 @@ pub(super) struct Mapping {
     /// `None` if the rows are skipped.
     reader: Option<Arc<Reader>>,
     /// The tables that cascading foreign keys change along with this one, without events.
-    reach: Reach,
+    reach: CascadeTargets,
 }
 
 struct Reader {
@@ -149,7 +149,7 @@ impl Stream<'_> {
 
     fn on_rows(&mut self, event: &Event) -> Result<(), Error> {
         let rows = RowsEvent::parse(event.kind, &event.body)?;
-        let mapping = self.mappings.get(&rows.table_id).ok_or(Malformed)?;
+        let mapping = self.mappings.get(&rows.table_id).ok_or(DecodeError)?;
         mapping.note_cascades(self.capture, &rows);
         let Some(reader) = mapping.reader.clone() else {
             return Ok(());

@@ -15,13 +15,13 @@ use klamm_connect_api::Error;
 use super::Stream;
 use super::rows::is_about_rows;
 use crate::limits::{PREPARED_BYTES_MAX, PREPARED_MAX};
-use crate::mysql::binlog::{Begin, Event, FIRST, FilePosition, Query, Reading, kind};
+use crate::mysql::binlog::{Begin, Event, FIRST, FilePosition, Query, ReadOptions, kind};
 use crate::mysql::settings::halt;
 
 /// The undecided transactions by their ids.
-pub(super) type Prepared = HashMap<String, Held>;
+pub(super) type PreparedTransactions = HashMap<String, XaTransaction>;
 
-pub(super) struct Held {
+pub(super) struct XaTransaction {
     /// As the server prints it.
     pub(super) id: String,
     /// Some of its rows were rolled back to a savepoint.
@@ -32,7 +32,7 @@ pub(super) struct Held {
     bytes: usize,
 }
 
-impl Held {
+impl XaTransaction {
     pub(super) fn new(start: FilePosition) -> Self {
         Self {
             id: String::new(),
@@ -66,7 +66,7 @@ impl Stream<'_> {
         let held = &mut self.transaction(event).held;
         if let Some(own) = held.take_if(|_| is_one_phase) {
             Box::pin(self.release(event, own)).await?;
-        } else if let Some(own) = held.replace(Held::new(FilePosition::default()))
+        } else if let Some(own) = held.replace(XaTransaction::new(FilePosition::default()))
             && self.prepared.len() < PREPARED_MAX
         {
             self.prepared.insert(own.id.clone(), own);
@@ -96,7 +96,7 @@ impl Stream<'_> {
     }
 
     /// Handles the held rows as those of the open transaction.
-    async fn release(&mut self, event: &Event, held: Held) -> Result<(), Error> {
+    async fn release(&mut self, event: &Event, held: XaTransaction) -> Result<(), Error> {
         // The commit is decided, so the rows are not held again.
         let is_xa = false;
         self.open_transaction(event, is_xa);
@@ -112,7 +112,7 @@ impl Stream<'_> {
                 .log(
                     &held.start,
                     None,
-                    Reading {
+                    ReadOptions {
                         replica_id: 0,
                         ..self.capture.reading
                     },
@@ -145,7 +145,7 @@ impl Stream<'_> {
     }
 
     /// Searches the binlog backwards, file by file, for the last transaction with this id.
-    async fn find(&mut self, id: &str) -> Result<Held, Error> {
+    async fn find(&mut self, id: &str) -> Result<XaTransaction, Error> {
         let now = self.log.place.rank();
         let ending = format!("XA END {id}");
         for end in self
@@ -157,7 +157,10 @@ impl Stream<'_> {
             .filter(|end| end.rank().0 <= now.0)
         {
             let first = FilePosition { pos: FIRST, ..end };
-            let mut log = self.database.log(&first, None, Reading::default()).await?;
+            let mut log = self
+                .database
+                .log(&first, None, ReadOptions::default())
+                .await?;
             // A file is read forwards, up to the stream's position. An id may be reused, so the last match counts.
             let mut start = FIRST;
             let mut has_rollback = false;
@@ -179,10 +182,10 @@ impl Stream<'_> {
             }
 
             if let Some((pos, has_rollback)) = found {
-                return Ok(Held {
+                return Ok(XaTransaction {
                     events: None,
                     has_rollback,
-                    ..Held::new(FilePosition { pos, ..first })
+                    ..XaTransaction::new(FilePosition { pos, ..first })
                 });
             }
         }

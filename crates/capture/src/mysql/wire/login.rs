@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::rustls::pki_types::SubjectPublicKeyInfoDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
-use super::{Connection, Cursor, Malformed, PACKET_BYTES_MAX, framed, text};
+use super::{Connection, Cursor, DecodeError, PACKET_BYTES_MAX, framed, text};
 use crate::engine::{choice, chosen};
 use crate::limits::CONNECT_TIMEOUT;
 
@@ -249,8 +249,8 @@ impl Server {
                 [1, FAST_AUTH_SUCCESS] => continue,
                 [1, PERFORM_FULL_AUTH] if has_tls => terminated.clone(),
                 [1, PERFORM_FULL_AUTH] => vec![REQUEST_PUBLIC_KEY],
-                [1, key @ ..] => encrypt(key, &xor(&terminated, &salt)).ok_or(Malformed)?,
-                _ => return Err(Malformed.into()),
+                [1, key @ ..] => encrypt(key, &xor(&terminated, &salt)).ok_or(DecodeError)?,
+                _ => return Err(DecodeError.into()),
             };
             connection.send(&answer).await?;
         }
@@ -295,9 +295,9 @@ struct Greeting<'a> {
 }
 
 impl<'a> Greeting<'a> {
-    fn parse(mut packet: Cursor<'a>) -> Result<Self, Malformed> {
+    fn parse(mut packet: Cursor<'a>) -> Result<Self, DecodeError> {
         if packet.byte()? != PROTOCOL_VERSION {
-            return Err(Malformed);
+            return Err(DecodeError);
         }
 
         let is_mariadb = text(packet.terminated()).contains("MariaDB");

@@ -11,7 +11,7 @@ use klamm_connect_api::{Context, Error};
 use klamm_dial::Socket;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-pub(super) use self::cursor::{Cursor, Malformed, is_set, text};
+pub(super) use self::cursor::{Cursor, DecodeError, is_set, text};
 pub(super) use self::login::Server;
 pub(super) use self::rows::Rows;
 use crate::limits::REQUEST_TIMEOUT;
@@ -143,7 +143,7 @@ impl Connection {
             let mut packet = self.input.split_to(length);
             if length == PIECE_BYTES || !self.pieces.is_empty() {
                 if self.pieces.len() + length > PACKET_BYTES_MAX {
-                    return Err(Malformed.into());
+                    return Err(DecodeError.into());
                 }
                 self.pieces.extend_from_slice(&packet);
                 if length == PIECE_BYTES {
@@ -186,7 +186,7 @@ fn framed(sequence: u8, payload: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-fn text_row(packet: &[u8], count: usize) -> Result<Row, Malformed> {
+fn text_row(packet: &[u8], count: usize) -> Result<Row, DecodeError> {
     let mut packet = Cursor(packet);
     let mut value = || match packet.0.first() {
         Some(0xfb) => packet.byte().map(|_| String::new()),

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use klamm_connect_api::Error;
 
-use super::{Connection, Cursor, Malformed, is_set, text};
-use crate::mysql::cell::{Cell, Civil, code};
+use super::{Connection, Cursor, DecodeError, is_set, text};
+use crate::mysql::cell::{Cell, CivilDateTime, code};
 
 const PREPARE: u8 = 0x16;
 const EXECUTE: u8 = 0x17;
@@ -23,7 +23,7 @@ impl Rows {
     pub(crate) async fn select(connection: &mut Connection, query: &str) -> Result<Self, Error> {
         connection.command(PREPARE, query.as_bytes()).await?;
         let prepared = connection.packet().await?;
-        let mut prepared = Cursor(prepared.get(1..).ok_or(Malformed)?);
+        let mut prepared = Cursor(prepared.get(1..).ok_or(DecodeError)?);
         let mut rows = Self {
             statement: prepared.array()?,
             names: Vec::new(),
@@ -48,7 +48,7 @@ impl Rows {
         Ok(rows)
     }
 
-    fn describe(&mut self, mut column: Cursor<'_>) -> Result<(), Malformed> {
+    fn describe(&mut self, mut column: Cursor<'_>) -> Result<(), DecodeError> {
         // The catalog, the database, and the table's alias and name precede the column's name.
         for _ in 0..4 {
             column.counted()?;
@@ -74,7 +74,7 @@ impl Rows {
     pub(crate) fn cells<'a>(
         &self,
         row: &'a [u8],
-    ) -> impl Iterator<Item = Result<Cell<'a>, Malformed>> {
+    ) -> impl Iterator<Item = Result<Cell<'a>, DecodeError>> {
         // A header byte and a bitmap of NULLs, whose first two bits are unused, precede the values.
         let (head, values) = row
             .split_at_checked(1 + (self.types.len() + 2).div_ceil(8))
@@ -93,7 +93,7 @@ impl Rows {
     }
 }
 
-fn read<'a>(values: &mut Cursor<'a>, kind: u8, is_unsigned: bool) -> Result<Cell<'a>, Malformed> {
+fn read<'a>(values: &mut Cursor<'a>, kind: u8, is_unsigned: bool) -> Result<Cell<'a>, DecodeError> {
     Ok(match kind {
         code::TINY => Cell::integer(values, 1, is_unsigned)?,
         code::SHORT | code::YEAR => Cell::integer(values, 2, is_unsigned)?,
@@ -106,7 +106,10 @@ fn read<'a>(values: &mut Cursor<'a>, kind: u8, is_unsigned: bool) -> Result<Cell
             let mut parts = Cursor(values.prefixed(1)?);
             let [year, month, day, hour, minute, second, us] =
                 [2, 1, 1, 1, 1, 1, 4].map(|width| parts.little(width).unwrap_or(0) as i64);
-            Cell::Civil(Civil::new([year, month, day, hour, minute, second], us))
+            Cell::Civil(CivilDateTime::new(
+                [year, month, day, hour, minute, second],
+                us,
+            ))
         }
         code::TIME => {
             let mut parts = Cursor(values.prefixed(1)?);

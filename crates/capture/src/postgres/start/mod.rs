@@ -16,9 +16,9 @@ use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
 
 use self::steps::{Session, Steps};
 use super::connection::Connection;
-use super::hidden::Hidden;
+use super::hidden::HiddenColumns;
 use super::identity::{self, Identity, Publication, Slot, System};
-use super::position::{Resume, is_malformed};
+use super::position::{ResumePoint, is_malformed};
 use super::rewrites::Rewrites;
 use super::settings::{Capture, SnapshotMode};
 use super::{membership, snapshot, watch};
@@ -29,9 +29,9 @@ pub(super) const FAILOVER_VERSION: u32 = 17;
 /// The connection is left in the transaction of the first snapshot.
 pub(super) struct Start {
     pub(super) identity: Identity,
-    pub(super) hidden: Hidden,
+    pub(super) hidden: HiddenColumns,
     pub(super) rewrites: Rewrites,
-    pub(super) resume: Resume,
+    pub(super) resume: ResumePoint,
     pub(super) backlog: Backlog,
     pub(super) slot_lsn: i64,
     /// The offset from which a snapshot continues, if one is due.
@@ -165,7 +165,7 @@ async fn decide(
     let mut backlog = Backlog::new(stored_backlog.as_ref(), fallback)?;
 
     // `resume` is `None` until the first snapshot is complete. An empty offset starts a snapshot from its beginning.
-    let resume = offset.as_ref().and_then(Resume::from_offset);
+    let resume = offset.as_ref().and_then(ResumePoint::from_offset);
     let snapshot = match capture.snapshot_mode {
         SnapshotMode::NoData => None,
         _ if resume.is_none() => Some(offset.unwrap_or_default()),
@@ -173,7 +173,7 @@ async fn decide(
     };
 
     // This halts the task if a rename would publish a masked or excluded column.
-    let mut hidden = Hidden::load(capture, context).await?;
+    let mut hidden = HiddenColumns::load(capture, context).await?;
     if hidden.is_needed(capture) {
         let ids = prepared.published_ids();
         let layouts = steps.layouts(&ids).await?;
@@ -246,7 +246,7 @@ fn verify(
 ) -> Result<(), String> {
     if offset.is_some() || stored.is_some() {
         let commit_lsn = offset
-            .and_then(Resume::from_offset)
+            .and_then(ResumePoint::from_offset)
             .unwrap_or_default()
             .position
             .commit_lsn;

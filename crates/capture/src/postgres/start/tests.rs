@@ -9,7 +9,7 @@ use klamm_connect_api::config::Config;
 use super::*;
 use crate::engine::Style;
 use crate::postgres::hidden::Layout;
-use crate::postgres::identity::Chosen;
+use crate::postgres::identity::SelectedTable;
 use crate::postgres::membership::Membership;
 use crate::postgres::rewrites::Storage;
 
@@ -187,7 +187,7 @@ impl Steps for World {
                     .memberships
                     .insert(name.clone(), Membership::default());
             }
-            let chosen = Chosen {
+            let chosen = SelectedTable {
                 id,
                 is_published,
                 is_implied: false,

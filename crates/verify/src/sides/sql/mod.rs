@@ -11,7 +11,7 @@ use klamm_connect_api::{Context, Error};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::{Column, Layout, Reading, TableName, Tables, Visit};
+use super::{Column, Layout, Projection, RowVisitor, TableName, Tables};
 use crate::limits::{CHUNK_ROWS, CONNECT_TIMEOUT, READ_ROWS, READ_TIMEOUT};
 use crate::values::Value;
 
@@ -56,9 +56,9 @@ impl Tables for Database {
 
     fn read(
         &mut self,
-        reading: &Reading,
+        reading: &Projection,
         condition: Option<&str>,
-        visit: Visit<'_>,
+        visit: RowVisitor<'_>,
     ) -> Result<(), Error> {
         let layout = &reading.layout;
         let key = Vec::from_iter(layout.key.iter().map(|index| &layout.columns[*index]));
@@ -82,7 +82,7 @@ impl Tables for Database {
         }
     }
 
-    fn condition(&self, reading: &Reading, keys: &[Vec<Value>]) -> Option<String> {
+    fn condition(&self, reading: &Projection, keys: &[Vec<Value>]) -> Option<String> {
         let columns = reading
             .columns
             .iter()
@@ -125,10 +125,10 @@ impl Database {
     /// Visits the rows of one query. If they fill a chunk, it returns the last row's cells in the columns of `key`.
     fn select(
         &mut self,
-        reading: &Reading,
+        reading: &Projection,
         key: &[usize],
         clauses: &str,
-        visit: Visit<'_>,
+        visit: RowVisitor<'_>,
     ) -> Result<Option<Vec<Vec<u8>>>, Error> {
         let Layout { columns, from, .. } = &reading.layout;
         // The next chunk starts behind the last key, so key columns are selected even if they are not

@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use self::events::{Entry, Events};
-use super::{Column, Layout, Reading, TableName, Tables, Visit};
+use super::{Column, Layout, Projection, RowVisitor, TableName, Tables};
 use crate::limits::SPILL_FILE_BYTES_MAX;
 use crate::spill::{SPILL_FAILED, Spill, Spills};
 use crate::values::{Kind, Value};
@@ -61,9 +61,9 @@ impl Tables for Topics {
 
     fn read(
         &mut self,
-        reading: &Reading,
+        reading: &Projection,
         _condition: Option<&str>,
-        visit: Visit<'_>,
+        visit: RowVisitor<'_>,
     ) -> Result<(), Error> {
         let Layout { columns, from, .. } = &reading.layout;
         let names = reading

@@ -13,7 +13,7 @@ use klamm_connect::{Context, Error};
 use klamm_operations::databases::{DatabaseCopy, Role, Table};
 use klamm_operations::time::now_ms;
 use klamm_verify::{
-    Comparison, Hidden, Login, Options, Pair, Pipeline, Progress, Report, Side, TableName,
+    Comparison, HiddenColumns, Login, Options, Pair, Pipeline, Progress, Report, Side, TableName,
 };
 use tokio::sync::mpsc;
 
@@ -191,7 +191,7 @@ impl Job {
             source: &mut source,
             copy: &mut copy,
             pipeline: &mut Asker(sender.clone()),
-            hidden: &Hidden::of(&self.source)?,
+            hidden: &HiddenColumns::of(&self.source)?,
             options: self.options,
         }
         .run(&self.pairs, &mut |report| {
