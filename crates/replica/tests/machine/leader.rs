@@ -101,8 +101,8 @@ fn records_are_replicated_as_far_as_the_last_replica_is_known_to_have_them() {
         ),
         (7, vec![(3, 7)])
     );
-    let without_third = |id| if id == 3 { None } else { all_live(id) };
-    let _ = leader.brokers_changed(without_third, moment(2, 10, 10));
+    let all_but_third = |id| if id == 3 { None } else { all_live(id) };
+    let _ = leader.brokers_changed(all_but_third, moment(2, 10, 10));
     assert_eq!(
         leader.replicated_offset(10),
         0,
