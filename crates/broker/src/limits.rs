@@ -231,9 +231,9 @@ pub(crate) const LOST_LEADER_MS_MAX: u64 = 1000;
 
 /// How long an answer to franz-go waits while it would name a leader that cannot be reached. The client would
 /// act on an outdated answer for just as long, and gives a request up after twice that time.
-pub(crate) const DOUBTED_LEADER_MS_MAX: u64 = 5000;
+pub(crate) const UNVERIFIED_LEADER_MS_MAX: u64 = 5000;
 
-/// How often a doubted broker is dialled, for a third of `klamm.cut.off.timeout.ms` each time.
+/// How often an unverified broker is dialled, for a third of `klamm.cut.off.timeout.ms` each time.
 pub(crate) const DOUBT_DIALS_MAX: usize = 6;
 
 /// How long an answer that has waited for a leader waits on after the election. The new leader needs a moment to apply the same

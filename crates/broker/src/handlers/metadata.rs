@@ -4,7 +4,7 @@
 //! requests may.
 //!
 //! An answer may wait for an election, so that it does not name a leader that is gone. A leader is *lost* if this
-//! broker's fetch connection to it has just ended, and *doubted* if it may be cut off. A broker is *cut off* when it
+//! broker's fetch connection to it has just ended, and *unverified* if it may be cut off. A broker is *cut off* when it
 //! has lost contact with its cluster. It then *shuns* itself: its answers do not name it.
 
 use std::borrow::Cow;
@@ -44,8 +44,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
     keep_each_once(&mut request);
 
-    // Only franz-go waits for doubted leaders, since it acts on an answer for five seconds. Other clients ask again at
-    // once, and their Produce and Fetch requests would queue behind an answer that waits.
+    // Only franz-go waits for unverified leaders, since it acts on an answer for five seconds.
+    // Other clients ask again at once, and their Produce and Fetch requests would queue behind an
+    // answer that waits.
     let asks_for_brokers_only =
         context.version > 0 && request.topics.as_ref().is_some_and(Vec::is_empty);
     let needs_lasting_leaders = context.peer.is_franz_go() && !asks_for_brokers_only;
@@ -59,9 +60,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let names_any =
         |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
     let names_lost_leader = context.broker.replicas().names_lost_leader(names_any);
-    let names_doubted_leader =
-        needs_lasting_leaders && context.broker.replicas().names_doubted_leader(names_any);
-    if missing.is_empty() && !names_lost_leader && !names_doubted_leader {
+    let names_unverified_leader =
+        needs_lasting_leaders && context.broker.replicas().names_unverified_leader(names_any);
+    if missing.is_empty() && !names_lost_leader && !names_unverified_leader {
         return respond(context.broker, context.peer, context.responder(), &request)
             .map(Outcome::Respond);
     }
@@ -75,7 +76,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let names_any = |image: &MetadataImage, leaders: &BTreeSet<i32>| {
                 is_led_by(image, &request, leaders)
             };
-            if names_doubted_leader {
+            if names_unverified_leader {
                 broker.replicas().wait_out_doubts(names_any).await;
             }
             broker.replicas().wait_for_successors(names_any).await;

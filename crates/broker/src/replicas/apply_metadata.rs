@@ -591,7 +591,7 @@ impl MetadataPublisher {
                 repair::tell_of_loss(&self.replicas, local, loss);
             }
 
-            // The controller may need this log's end, or its flaws (missing or doubted offsets), to choose a leader.
+            // The controller may need this log's end, or its flaws (missing or unverified offsets), to choose a leader.
             // Heartbeats report the watched logs; for a replica outside the ISR the next one is sent at once.
             let is_leaderless = !state.has_leader() && state.replicas.len() > 1;
             if is_leaderless || !local.log().damage().is_empty() {

@@ -41,25 +41,25 @@ pub(super) struct Turn {
 erased!(
     /// The choice of a broker.
     impl Cluster {
-        /// Returns a connection to any broker; to the `doubted` one only if no other accepts. A broker is
-        /// doubted after a request to it as a coordinator has failed.
+        /// Returns a connection to any broker; to the `unverified` one only if no other accepts. A broker is
+        /// unverified after a request to it as a coordinator has failed.
         pub(super) async fn any_broker_but(
             &self,
-            doubted: Option<i32>,
+            unverified: Option<i32>,
         ) -> Result<Connection, ConnectError> {
             let start = self.turn.questions.fetch_add(1, Ordering::Relaxed);
             let (mut known, bootstrap) = self.candidates(start);
             // A cluster's only broker cannot be avoided. With no known broker, the bootstrap addresses are the choice.
             let has_choice = known.len() != 1;
-            let doubted = match doubted {
+            let unverified = match unverified {
                 Some(id) if has_choice => self.name_of(id).ok(),
                 _ => None,
             };
 
             let mut open = self.open_connections(&known);
-            open.retain(|connection| Some(connection.broker()) != doubted.as_ref());
-            // A bootstrap connection may lead to the doubted broker, so it serves only if none is doubted.
-            if open.is_empty() && doubted.is_none() {
+            open.retain(|connection| Some(connection.broker()) != unverified.as_ref());
+            // A bootstrap connection may lead to the unverified broker, so it serves only if none is unverified.
+            if open.is_empty() && unverified.is_none() {
                 open = self.open_connections(&bootstrap);
                 let first = start % open.len().max(1);
                 open.rotate_left(first);
@@ -67,7 +67,7 @@ erased!(
 
             // An open connection is used, unless it is the only one and a second broker is due.
             let avoided = match &open[..] {
-                [] => doubted,
+                [] => unverified,
                 [only] if has_choice => {
                     let is_another_due = self.turn.count_lonely_question();
                     if !is_another_due {

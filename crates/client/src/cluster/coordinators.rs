@@ -42,7 +42,7 @@ pub(super) struct Coordinators(Mutex<BTreeMap<Key, CachedCoordinator>>);
 enum CachedCoordinator {
     Trusted(i32),
     /// A request to it has failed.
-    Doubted(i32),
+    Unverified(i32),
 }
 
 impl Coordinators {
@@ -66,7 +66,7 @@ impl Coordinators {
             .get_mut(key)
             .filter(|known| **known == CachedCoordinator::Trusted(node))
         {
-            *known = CachedCoordinator::Doubted(node);
+            *known = CachedCoordinator::Unverified(node);
         }
     }
 }
@@ -174,9 +174,10 @@ erased!(
                 coordinators.doubt(&entry, node);
             }
 
-            let doubted = known
-                .map(|(CachedCoordinator::Trusted(node) | CachedCoordinator::Doubted(node))| node);
-            match self.find_coordinator(kind, key, doubted).await? {
+            let unverified = known.map(
+                |(CachedCoordinator::Trusted(node) | CachedCoordinator::Unverified(node))| node,
+            );
+            match self.find_coordinator(kind, key, unverified).await? {
                 (_, Ok(node)) => Ok(coordinators.adopt(entry, node)),
                 (broker, Err((code, _))) => Err(RequestError::Refused {
                     broker,
@@ -186,14 +187,14 @@ erased!(
             }
         }
 
-        /// Asks a broker, if possible another than `doubted`. Returns the asked broker and its answer.
+        /// Asks a broker, if possible another than `unverified`. Returns the asked broker and its answer.
         pub(crate) async fn find_coordinator(
             &self,
             kind: CoordinatorType,
             key: &str,
-            doubted: Option<i32>,
+            unverified: Option<i32>,
         ) -> Result<(BrokerName, LookupResult), RequestError> {
-            let connection = self.any_broker_but(doubted).await?;
+            let connection = self.any_broker_but(unverified).await?;
             let batched = connection.version_of(ApiKey::FindCoordinator)? >= FIRST_BATCHED_VERSION;
             let request = FindCoordinatorRequest {
                 key: if batched { "".into() } else { key.into() },
@@ -225,7 +226,7 @@ erased!(
 
             // The broker that knows of the move also knows whether the former coordinator is fenced. Its
             // metadata, which is fetched here, lacks a fenced broker, so later look-ups do not ask that one.
-            if doubted.is_some_and(|doubted| doubted != node) {
+            if unverified.is_some_and(|unverified| unverified != node) {
                 self.fetch_from(&connection, Topics::None, /* auto_create */ false)
                     .await?;
             }

@@ -209,8 +209,8 @@ impl Suspects {
         }
     }
 
-    /// Makes a partition's folder again if somebody has removed it under the open log. Its segments are then doubted,
-    /// and so are fetched from the other replicas.
+    /// Makes a partition's folder again if somebody has removed it under the open log. Its segments
+    /// are then unverified, and so are fetched from the other replicas.
     pub fn restore_folder(&self, partition: &TopicPartition) -> Result<(), StorageError> {
         // A deletion or a move renames the folder with this lock held.
         let _changing = self.catalog.lock_changes();

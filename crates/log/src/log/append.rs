@@ -212,7 +212,7 @@ impl<'a> LogWriter<'a> {
             .log
             .epoch_for_offset(self.log.log_end_offset() - 1)
             .unwrap_or(-1);
-        copied.check_epochs_ascend(last_epoch, &mut state.doubted)?;
+        copied.check_epochs_ascend(last_epoch, &mut state.unverified)?;
         self.append_copied(&mut state, copied, now_ms)
     }
 

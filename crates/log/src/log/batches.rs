@@ -124,13 +124,13 @@ impl<'a> Batches<'a> {
     /// Fails if a batch has an older leader epoch than the one before it, or the first than
     /// `last_epoch`. A response may have such a batch if the leader truncated its log while sending
     /// it. So may the log of a cluster that once lost its metadata. That leader sends the same
-    /// batch again, so the batches in `doubted` pass.
+    /// batch again, so the batches in `unverified` pass.
     pub(super) fn check_epochs_ascend(
         &self,
         mut last_epoch: i32,
-        doubted: &mut Vec<(i64, i32)>,
+        unverified: &mut Vec<(i64, i32)>,
     ) -> Result<(), AppendError> {
-        let seen_before = std::mem::take(doubted);
+        let seen_before = std::mem::take(unverified);
         let mut checked = Ok(());
 
         let headers = self
@@ -142,7 +142,7 @@ impl<'a> Batches<'a> {
             let offset = header.base_offset;
             let epoch = header.partition_leader_epoch;
             if epoch < last_epoch {
-                doubted.push((offset, epoch));
+                unverified.push((offset, epoch));
                 if seen_before.binary_search(&(offset, epoch)).is_err() {
                     checked = checked.and(Err(AppendError::EpochGoesDown {
                         offset,

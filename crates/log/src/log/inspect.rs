@@ -20,8 +20,9 @@ pub struct Inspected {
 }
 
 impl LogRepair<'_> {
-    /// Judges the first doubted segment. `None` if there is none, or the log has changed meanwhile. An active segment
-    /// is rolled first. A damaged one is replaced by its intact batches, and an intact one gets new indexes.
+    /// Judges the first unverified segment. `None` if there is none, or the log has changed
+    /// meanwhile. An active segment is rolled first. A damaged one is replaced by its intact
+    /// batches, and an intact one gets new indexes.
     ///
     /// # Errors
     /// If the disk refuses, as a full one does. The doubt stays then.

@@ -147,7 +147,7 @@ struct LockedState {
     is_alone: bool,
     /// The offset and epoch of each batch whose falling epoch made a follower refuse the last
     /// response. If the leader sends the same ones again, they are accepted.
-    doubted: Vec<(i64, i32)>,
+    unverified: Vec<(i64, i32)>,
 }
 
 impl Log {

@@ -240,7 +240,7 @@ impl Log {
                 // The replica has begun no epoch yet.
                 leader_epoch: -1,
                 is_alone: false,
-                doubted: Vec::new(),
+                unverified: Vec::new(),
             }),
             flush: FlushState::new(recovery_point),
             journaled: JournalState::default(),

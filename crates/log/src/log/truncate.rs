@@ -200,7 +200,7 @@ impl<'a> Truncator<'a> {
     /// its records.
     ///
     /// # Errors
-    /// If the cut would have to read a doubted segment.
+    /// If the cut would have to read an unverified segment.
     fn before_hole(&self, offset: i64) -> Result<i64, StorageError> {
         let mut damage = self.log.damage();
         damage.retain(|range| range.offsets.start < offset && offset < range.offsets.end);

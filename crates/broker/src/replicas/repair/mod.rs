@@ -1,4 +1,4 @@
-//! Makes suspect copies whole again: inspects doubted segments, and fetches missing offsets from other replicas.
+//! Makes suspect copies whole again: inspects unverified segments, and fetches missing offsets from other replicas.
 //!
 //! One task does this for the whole broker, one partition at a time. Leaders and followers repair alike, so three
 //! replicas that are damaged in three places all become whole.

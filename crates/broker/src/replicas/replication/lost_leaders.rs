@@ -4,7 +4,7 @@
 //! Told of the dead leader again, some clients wait a second before they ask once more. So an answer that
 //! would name a lost leader waits until the election is published, as long as an election takes at most.
 //!
-//! A leader that is cut off ends no connection. The watch reports it as doubted, and answers can wait for that too.
+//! A leader that is cut off ends no connection. The watch reports it as unverified, and answers can wait for that too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use klamm_metadata::MetadataImage;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use crate::limits::{DOUBTED_LEADER_MS_MAX, LOST_LEADER_MS_MAX, NEW_LEADER_MS};
+use crate::limits::{LOST_LEADER_MS_MAX, NEW_LEADER_MS, UNVERIFIED_LEADER_MS_MAX};
 use crate::replicas::Replicas;
 
 /// The leaders that are lost, and since when.
@@ -22,7 +22,7 @@ use crate::replicas::Replicas;
 pub(crate) struct LostLeaders {
     since_ms: Mutex<BTreeMap<i32, i64>>,
     is_any: AtomicBool,
-    doubted: Mutex<BTreeSet<i32>>,
+    unverified: Mutex<BTreeSet<i32>>,
     found: Notify,
 }
 
@@ -115,45 +115,46 @@ impl Replicas {
         tokio::time::sleep(Duration::from_millis(NEW_LEADER_MS)).await;
     }
 
-    /// Notes that a broker may be cut off. Returns `false` if it is doubted already.
+    /// Notes that a broker may be cut off. Returns `false` if it is unverified already.
     pub(crate) fn doubt(&self, broker_id: i32) -> bool {
         self.fetchers()
             .lost_leaders()
-            .doubted
+            .unverified
             .lock()
             .insert(broker_id)
     }
 
     pub(crate) fn end_doubt(&self, broker_id: i32) {
         let leaders = self.fetchers().lost_leaders();
-        leaders.doubted.lock().remove(&broker_id);
+        leaders.unverified.lock().remove(&broker_id);
         leaders.found.notify_waiters();
     }
 
-    fn doubted(&self) -> BTreeSet<i32> {
-        self.fetchers().lost_leaders().doubted.lock().clone()
+    fn unverified(&self) -> BTreeSet<i32> {
+        self.fetchers().lost_leaders().unverified.lock().clone()
     }
 
-    /// Whether an answer from the present metadata would name a doubted leader.
-    pub(crate) fn names_doubted_leader(
+    /// Whether an answer from the present metadata would name an unverified leader.
+    pub(crate) fn names_unverified_leader(
         &self,
         names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool,
     ) -> bool {
-        let doubted = self.doubted();
-        !doubted.is_empty() && names(&self.node().image(), &doubted)
+        let unverified = self.unverified();
+        !unverified.is_empty() && names(&self.node().image(), &unverified)
     }
 
-    /// Waits until such a leader is replaced or no longer doubted, for a limited time.
+    /// Waits until such a leader is replaced or no longer unverified, for a limited time.
     pub(crate) async fn wait_out_doubts(
         &self,
         names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool,
     ) {
         let settled = self.fetchers().lost_leaders().wait_until_unnamed(
             self.node().image_changes(),
-            || self.doubted(),
-            |doubted| names(&self.node().image(), doubted),
+            || self.unverified(),
+            |unverified| names(&self.node().image(), unverified),
         );
-        let _ = tokio::time::timeout(Duration::from_millis(DOUBTED_LEADER_MS_MAX), settled).await;
+        let _ =
+            tokio::time::timeout(Duration::from_millis(UNVERIFIED_LEADER_MS_MAX), settled).await;
     }
 }
 

@@ -189,9 +189,9 @@ impl Contact {
                     let mut call =
                         pin!(peers.call(&endpoint.host, endpoint.port, &request, timeout));
                     let prompt = tokio::time::timeout(timeout / 3, &mut call).await.ok();
-                    // Without a prompt answer the neighbour is doubted: it is dialled, and some responses to clients
+                    // Without a prompt answer the neighbour is unverified: it is dialled, and some responses to clients
                     // wait for the result. That happens once for each silence, or a broker that only this one cannot
-                    // reach would be doubted for ever.
+                    // reach would be unverified for ever.
                     if !matches!(prompt, Some(Ok(_))) && was_answered.swap(false, Relaxed) {
                         doubts::begin(&knocker, neighbour_id);
                     }

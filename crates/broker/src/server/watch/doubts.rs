@@ -4,7 +4,7 @@
 //! move only after an election, which may be later. Answers to franz-go wait for that while the doubt lasts.
 //!
 //! An unanswered knock or a lost controller begins a doubt. The first dial that gets an answer ends it, so a
-//! broker that is only busy or paused is doubted for one round trip.
+//! broker that is only busy or paused is unverified for one round trip.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -179,7 +179,7 @@ mod tests {
         let old = storage(&[column], &[file]);
         let empty = BTreeSet::from([("public".to_owned(), "empty".to_owned())]);
 
-        for (columns, files, unseen, is_doubted) in [
+        for (columns, files, unseen, is_unverified) in [
             (&[("renamed", 25, false)][..], &[file][..], None, false),
             (&[column, ("b", 23, false)], &[file], None, false),
             (&[column], &[file, (8, 80, 6)], None, false),
@@ -201,7 +201,7 @@ mod tests {
             let doubt = change.doubt(1, &BTreeSet::new(), |_| true);
             assert_eq!(
                 doubt.is_some(),
-                is_doubted,
+                is_unverified,
                 "{columns:?} {files:?} {unseen:?}"
             );
         }
