@@ -14,58 +14,47 @@
 //!
 //! Nothing here talks to a database.
 
-mod backlog;
 mod coverage;
-mod filter;
-mod masks;
-mod metadata;
-mod modes;
-mod naming;
+mod events;
+mod hidden_columns;
 #[cfg(any(feature = "postgres", feature = "mysql"))]
-mod packed;
-mod requests;
-mod rules;
-mod secrets;
+mod packed_offsets;
 mod settings;
-mod signal;
-mod signal_topic;
-#[cfg(any(feature = "postgres", feature = "mysql"))]
-mod spool;
-pub(crate) mod stall;
-mod start;
-mod table;
-mod topics;
-mod window;
-mod withheld;
+mod snapshots;
 
 pub(crate) use klamm_connect_api::unstable::chosen;
 
-use self::backlog::Method;
-pub(crate) use self::backlog::{Backlog, Job};
 #[cfg(feature = "postgres")]
 pub(crate) use self::coverage::Inspection;
 pub(crate) use self::coverage::{ALL_TABLES, Coverage, NO_TOMBSTONES, Output, Seen, TypeFidelity};
-pub(crate) use self::filter::{Filter, Patterns};
-pub(crate) use self::metadata::{
+pub(crate) use self::events::metadata::{
     Phase, TRANSACTION_BLOCK, TransactionCounts, source_schema, source_values, source_values_of,
 };
-pub(crate) use self::modes::{DecimalMode, Modes, TimeMode, iso_clock, logical, zoned_timestamp};
+pub(crate) use self::events::table::{Change, Column, Ids, Op, Table};
+pub(crate) use self::events::topics::{TopicConflict, Topics};
+pub(crate) use self::hidden_columns::secrets::Secrets;
 #[cfg(any(feature = "postgres", feature = "mysql"))]
-pub(crate) use self::packed::{pack, unpack};
-pub(crate) use self::requests::Requests;
+pub(crate) use self::packed_offsets::{pack, unpack};
+pub(crate) use self::settings::filter::{Filter, Patterns};
+pub(crate) use self::settings::modes::{
+    DecimalMode, Modes, TimeMode, iso_clock, logical, zoned_timestamp,
+};
 #[cfg(feature = "postgres")]
-pub(crate) use self::rules::SERVER_NAME_RULE;
-pub(crate) use self::rules::{REMOVE, RULES, with_former_names};
-pub(crate) use self::secrets::Secrets;
+pub(crate) use self::settings::rules::SERVER_NAME_RULE;
+pub(crate) use self::settings::rules::{REMOVE, RULES, with_former_names};
 pub(crate) use self::settings::{CommonSettings, choice, context_headers};
-pub(crate) use self::signal::Signal;
-pub(crate) use self::signal_topic::{CHANNELS_RULE, CONSUMER_RULE, TopicSignal, TopicSignals};
+use self::snapshots::backlog::Method;
+pub(crate) use self::snapshots::backlog::{Backlog, Job};
+pub(crate) use self::snapshots::first_position::store_position;
+pub(crate) use self::snapshots::requests::Requests;
+pub(crate) use self::snapshots::signal::Signal;
+pub(crate) use self::snapshots::signal_topic::{
+    CHANNELS_RULE, CONSUMER_RULE, TopicSignal, TopicSignals,
+};
 #[cfg(any(feature = "postgres", feature = "mysql"))]
-pub(crate) use self::spool::Spools;
-pub(crate) use self::start::store_position;
-pub(crate) use self::table::{Change, Column, Ids, Op, Table};
-pub(crate) use self::topics::{TopicConflict, Topics};
-pub(crate) use self::window::Window;
+pub(crate) use self::snapshots::spool::Spools;
+pub(crate) use self::snapshots::stall;
+pub(crate) use self::snapshots::window::Window;
 
 /// The name of a schema (in MySQL, of a database) and that of a table in it.
 pub(crate) type Name = (String, String);

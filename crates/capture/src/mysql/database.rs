@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use klamm_connect_api::{Context, Error};
 
 use super::binlog::{FilePosition, GtidSet, Log, Query, ReadOptions};
-use super::charset::Charsets;
 use super::ddl::{self, Body, ForeignKey, Session, Statement};
-use super::definition::Definition;
+use super::schema::definition::Definition;
 use super::settings::Capture;
 use super::table::{Table, qualified};
+use super::types::charset::Charsets;
 use super::wire::{Connection, DecodeError, columns, text};
 use crate::engine::Name;
 use crate::limits::CHUNK_LOCK_TIMEOUT;

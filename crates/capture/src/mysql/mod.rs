@@ -2,11 +2,12 @@
 //!
 //! Four rules keep a change from being lost, repeated or misread:
 //!
-//! - The snapshot sees exactly the transactions before the stream's first position (`cut.rs`).
+//! - The snapshot sees exactly the transactions before the stream's first position (`snapshot/start_position.rs`).
 //! - Each batch ends with an offset that names its last row, and a restart skips everything up to it (`position.rs`).
 //! - The offsets name their server and its history. If the server no longer has that, the task halts (`identity.rs`).
 //! - A row is read with the definition that its table had then. The statements of the binlog move definitions on
-//!   (`catalog.rs`), an unknown one is proven (`lookup.rs`), and each is compared with what the binlog says.
+//!   (`schema/catalog.rs`), an unknown one is proven (`schema/past_definitions.rs`), and each is
+//!   compared with what the binlog says.
 //!
 //! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
 //! *gap* is a stored note that a table has changed without events, which `coverage` keeps. The *backlog* is the
@@ -14,32 +15,20 @@
 //! that the settings mask, truncate or exclude. `Capture::includes` chooses the tables that have topics, and
 //! `Capture::reads` the signal table too.
 
-mod announce;
 mod binlog;
-mod booleans;
-mod catalog;
-mod cell;
-mod charset;
 mod check;
-mod column;
-mod cut;
 mod database;
 mod ddl;
-mod definition;
-mod hidden;
 mod identity;
-mod ids;
-mod lineage;
-mod lookup;
-mod native;
 mod position;
 mod rules;
+mod schema;
 mod settings;
 mod snapshot;
 mod stream;
 mod table;
+mod types;
 mod wire;
-mod work_tables;
 
 use std::marker::PhantomData;
 use std::sync::LazyLock;
@@ -48,9 +37,10 @@ use klamm_connect_api::config::{Config, ConfigDef, NameRule};
 use klamm_connect_api::{Error, Outbox, Plugin, Problem, Reader, SourceRecord, SourceTaskContext};
 
 use self::binlog::FilePosition;
-use self::catalog::Catalog;
 use self::database::Database;
 use self::position::Position;
+use self::schema::catalog::Catalog;
+use self::schema::{past_definitions, work_tables};
 use self::settings::{Capture, SnapshotMode, halt};
 use self::snapshot::Snapshot;
 use self::stream::Stream;
@@ -335,7 +325,7 @@ async fn resume(
         names.retain(|name| !catalog.tables.contains_key(name));
         // Finds the definitions that these tables had at the position.
         let nothing_passed = FilePosition::default();
-        let proven = lookup::prove(database, &names, &position, &nothing_passed).await?;
+        let proven = past_definitions::prove(database, &names, &position, &nothing_passed).await?;
 
         // A newly included table has a gap if it was captured once before. It also needs a snapshot, unless the
         // unfinished first one will read it.

@@ -8,11 +8,11 @@ use klamm_connect_api::data::{Schema, Struct, Value};
 use klamm_connect_api::{Error, Warnings};
 
 use super::binlog::ReadOptions;
-use super::booleans::Booleans;
-use super::column::Forms;
+use super::schema::work_tables;
 use super::table::dotted;
+use super::types::booleans::Booleans;
+use super::types::converter::Forms;
 use super::wire::Server;
-use super::work_tables;
 use crate::engine::{
     CommonSettings, Filter, Name, Phase, Style, TopicConflict, Topics, choice, chosen,
     source_schema, source_values,

@@ -8,12 +8,12 @@ use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;
 
 use super::binlog::Storage;
-use super::cell::Cell;
-use super::charset::{Charset, Charsets};
-use super::column::{ConversionError, Converter};
-use super::definition::{Definition, Family};
-use super::native;
+use super::schema::definition::{Definition, Family};
 use super::settings::Capture;
+use super::types::cell::Cell;
+use super::types::charset::{Charset, Charsets};
+use super::types::converter::{ConversionError, Converter};
+use super::types::native;
 use super::wire::{Cursor, Rows, is_set, quoted};
 use crate::engine::{self, Name, TypeFidelity};
 
@@ -88,7 +88,7 @@ impl Table {
         }
 
         let is_portable = capture.common.coverage.type_fidelity(name)? == TypeFidelity::Portable;
-        let native = |column: &super::definition::Column| {
+        let native = |column: &super::schema::definition::Column| {
             if is_portable {
                 return None;
             }

@@ -6,13 +6,13 @@ use klamm_connect_api::data::{Map, json};
 use super::binlog::{
     Begin, Event, FilePosition, GtidSet, Query, RowsEvent, Storage, TableMap, json_text,
 };
-use super::catalog::Catalog;
-use super::cell::{Cell, CivilDateTime};
 use super::ddl::{self, Body, Session, Statement};
 use super::identity::check_place;
-use super::lookup::ProvenDefinitions;
 use super::position::Position;
+use super::schema::catalog::Catalog;
+use super::schema::past_definitions::ProvenDefinitions;
 use super::settings::Capture;
+use super::types::cell::{Cell, CivilDateTime};
 use super::wire::Cursor;
 use crate::engine::Name;
 use crate::types::from_hex;
@@ -262,7 +262,7 @@ fn the_names_of_debezium_1_are_obeyed() {
 
 #[test]
 fn a_pair_of_surrogates_is_one_character() {
-    let decode = |digits| super::charset::Charset::Utf8.decode(&from_hex(digits).unwrap());
+    let decode = |digits| super::types::charset::Charset::Utf8.decode(&from_hex(digits).unwrap());
     assert_eq!(decode("61eda0bdedb880c3a4").as_deref(), Some("a😀ä"));
     assert_eq!([decode("eda0bd61"), decode("61ff")], [None, None]);
 }

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use klamm_connect_api::Error;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::connection::Connection;
 use super::identity::{Slot, System};
-use super::pgoutput::{Column, Relation, Row, malformed};
 use super::settings::{Capture, SnapshotMode};
 use super::table::Table;
-use super::type_catalog::Types;
+use super::types::type_catalog::Types;
+use super::wire::connection::Connection;
+use super::wire::pgoutput::{Column, Relation, Row, malformed};
 use crate::engine::Name;
 
 /// An expression for the end of the log that the stream can read.

@@ -10,13 +10,13 @@ use klamm_connect_api::{Error, Problem};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::catalog::{self, qualified};
-use super::connection::{Connection, TOO_MANY_SESSIONS};
 use super::identity::{Publication, SelectedTable, invalid_slot};
-use super::pgoutput::{Column, Relation, malformed};
+use super::publication::{self, table_defects};
 use super::settings::{Capture, PublicationMode, SnapshotMode};
 use super::start::FAILOVER_VERSION;
 use super::table::Table;
-use super::{flaws, publication};
+use super::wire::connection::{Connection, TOO_MANY_SESSIONS};
+use super::wire::pgoutput::{Column, Relation, malformed};
 use crate::engine::Name;
 
 const OLDEST_VERSION: u32 = 13;
@@ -193,7 +193,9 @@ impl Check<'_> {
         // A copy starts with the tables that are fit, even with none.
         let is_copy = capture.common.coverage.is_copy();
         let mut missing = Vec::new();
-        for (name, defect) in flaws::find(&mut self.connection, capture, found, is_wanted).await? {
+        for (name, defect) in
+            table_defects::find(&mut self.connection, capture, found, is_wanted).await?
+        {
             let will_be_full = capture
                 .full_identities
                 .matches(&format!("{}.{}", name.0, name.1))?;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_connect_api::Error;
 use klamm_connect_api::data::{Map, Value};
 
-use super::membership::Membership;
+use super::publication::membership::Membership;
 use crate::engine::{Name, pack, unpack};
 use crate::limits::DROPPED_TABLES_MAX;
 

@@ -6,61 +6,41 @@
 //! - The slot is created before the snapshot and never dropped, so it holds every change that a snapshot did
 //!   not see.
 //! - Each record's source offset names that very record, and a restart skips everything up to it (`position.rs`).
-//! - The slot advances only to positions that the worker has stored (`checkpoints.rs`).
+//! - The slot advances only to positions that the worker has stored (`stream/checkpoints.rs`).
 //! - The offsets name their server, slot, publication and tables. If one of the first three is no longer the same,
 //!   the task halts; a replaced table stops alone (`identity.rs`).
 
 mod batch;
 mod catalog;
-mod changes;
 mod check;
-mod checkpoints;
-mod chunks;
-mod columns;
-mod connection;
-mod defaults;
-mod deferrable;
-mod flaws;
-mod forms;
-mod generated;
-mod hidden;
+mod hidden_columns;
 mod identity;
-mod ids;
-mod inspection;
-mod literals;
-mod lookup;
-mod membership;
-mod native;
-mod news;
-mod pgoutput;
 mod position;
 mod publication;
 mod rewrites;
 mod rules;
 mod settings;
-mod shapes;
 mod snapshot;
-mod source;
+mod source_block;
 mod start;
+mod status;
 mod stream;
 mod table;
-mod tls;
-mod toast;
-mod type_catalog;
-mod unlogged;
+mod types;
 mod watch;
+mod wire;
 
 use std::sync::atomic::AtomicBool;
 
 use klamm_connect_api::config::{Config, ConfigDef};
 use klamm_connect_api::{Error, Outbox, Plugin, Problem, Reader, SourceTaskContext};
 
-use self::changes::Changes;
-use self::chunks::Chunks;
-use self::connection::Connection;
 use self::settings::{Capture, SnapshotMode};
 use self::start::Start;
 use self::stream::Stream;
+use self::stream::changes::Changes;
+use self::stream::chunks::Chunks;
+use self::wire::connection::Connection;
 use crate::engine::{Style, stall, with_former_names};
 
 pub(crate) fn plugins() -> [Plugin; 2] {
@@ -107,7 +87,7 @@ impl<const IS_DEBEZIUM: bool> Reader for PostgresSource<IS_DEBEZIUM> {
         self.0.common.attach(&context).await?;
         self.0
             .common
-            .share_headers(&context, vec![source::message_topic(&self.0)]);
+            .share_headers(&context, vec![source_block::message_topic(&self.0)]);
         run(&self.0, &context, outbox).await
     }
 }
@@ -213,7 +193,7 @@ async fn run(
         Err(halt) if halt.is_halt() && hides_columns => {
             // The stream's connections close first, since they would hold up a shutdown of the server.
             let (mut outbox, records) = stream.into_unsent();
-            Err(hidden::store_before_halt(&mut outbox, records, halt).await)
+            Err(hidden_columns::store_before_halt(&mut outbox, records, halt).await)
         }
         ended => ended,
     }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::unstable::MapModel;
 
-use super::checkpoints::Commit;
+use super::stream::checkpoints::Commit;
 
 /// A record's position in the stream. Transactions arrive in commit order, and their changes in log
 /// order.

@@ -5,8 +5,8 @@
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Error, SourceRecord, Warnings};
 
-use super::connection::Server;
 use super::identity::Identity;
+use super::wire::connection::Server;
 use crate::engine::{CommonSettings, Filter, Name, Patterns, Style, choice, chosen};
 
 const AUTOSET: &str = "replica.identity.autoset.values";

@@ -14,15 +14,15 @@ use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
 
 use super::batch::Batch;
 use super::catalog::{self, PublishedTable, qualified};
-use super::connection::{Connection, SHUTTING_DOWN};
-use super::hidden::{self, HiddenColumns};
+use super::hidden_columns::{self, HiddenColumns};
 use super::identity::Identity;
-use super::pgoutput::{Row, malformed};
 use super::position::{Position, ResumePoint, is_malformed};
 use super::settings::Capture;
-use super::source::Origin;
+use super::source_block::Origin;
 use super::table::Table;
 use super::watch;
+use super::wire::connection::{Connection, SHUTTING_DOWN};
+use super::wire::pgoutput::{Row, malformed};
 use crate::engine::{Name, Op, Phase, stall};
 
 /// Returns the offset of a snapshot that has no row yet.
@@ -60,11 +60,11 @@ pub(super) async fn take_alone(
         let only_table = None;
         let published = catalog::published(&mut connection, capture, only_table).await?;
         let ids = Vec::from_iter(published.iter().map(|table| table.relation.id));
-        let layouts = hidden::layouts(&mut connection, capture, &ids).await?;
+        let layouts = hidden_columns::layouts(&mut connection, capture, &ids).await?;
         let checked = hidden.check_all(capture, &layouts);
         let seen = Vec::from_iter(hidden.record(capture));
         if let Err(halt) = checked {
-            return Err(hidden::store_before_halt(outbox, seen, halt).await);
+            return Err(hidden_columns::store_before_halt(outbox, seen, halt).await);
         }
         outbox.send(seen).await?;
     }

@@ -9,12 +9,12 @@ use klamm_connect_api::data::Value;
 use klamm_connect_api::{Error, SourceRecord};
 
 use super::catalog::Description;
-use super::columns::ColumnType;
-use super::forms::Form;
-use super::pgoutput::{self, Cell, Relation, Row, malformed};
 use super::settings::Capture;
-use super::source::{self, Origin};
-use super::{defaults, ids, native};
+use super::source_block::{self, Origin};
+use super::types::column_type::ColumnType;
+use super::types::forms::Form;
+use super::types::{column_ids, defaults, native};
+use super::wire::pgoutput::{self, Cell, Relation, Row, malformed};
 use crate::engine::{self, Change, Column, Ids, Op, TransactionCounts, TypeFidelity};
 
 pub(super) struct Table<'c> {
@@ -92,7 +92,7 @@ impl<'c> Table<'c> {
         // If the settings ask for them, the schema has column ids, by which sinks follow renames.
         let ids = common.coverage.has_ids().then(|| Ids {
             labels,
-            ..ids::of(&relation, description)
+            ..column_ids::of(&relation, description)
         });
         let events = engine::Table::new(
             common,
@@ -100,7 +100,7 @@ impl<'c> Table<'c> {
             &columns,
             &primary_key,
             ids.as_ref(),
-            source::schema(capture),
+            source_block::schema(capture),
         )?;
         for (index, parser) in parsers.iter_mut().enumerate() {
             if !events.wants(index) {
@@ -250,7 +250,7 @@ impl<'c> Table<'c> {
             op,
             before,
             after,
-            source: source::block(self.capture, &self.relation.name, origin),
+            source: source_block::block(self.capture, &self.relation.name, origin),
         })
     }
 
@@ -327,7 +327,7 @@ impl<'c> Table<'c> {
 
         if is_relaxed {
             let common = &self.capture.common;
-            let source = source::schema(self.capture);
+            let source = source_block::schema(self.capture);
             self.events = engine::Table::new(
                 common,
                 &self.relation.name,

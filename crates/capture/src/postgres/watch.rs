@@ -17,12 +17,13 @@ use std::time::{Duration, Instant};
 use klamm_connect_api::Error;
 
 use super::catalog::{LOG_END, qualified};
-use super::connection::{Connection, SHUTTING_DOWN};
-use super::hidden::{self, HiddenColumns};
+use super::hidden_columns::{self, HiddenColumns};
 use super::identity::{Identity, Publication, SelectedTable};
+use super::publication::{self, membership, table_defects};
 use super::rewrites::{self, Rewrites};
 use super::settings::Capture;
-use super::{flaws, generated, inspection, membership, publication, unlogged};
+use super::status::{generated_columns, inspection, unlogged_tables};
+use super::wire::connection::{Connection, SHUTTING_DOWN};
 use crate::engine::{Backlog, Name, Seen};
 
 const SUBJECT: &str = "watch";
@@ -161,16 +162,17 @@ impl Watch<'_> {
             // The task halts if a rename would publish a column that the settings mask or leave out.
             if self.shared.lock().hidden.is_needed(capture) {
                 let layouts =
-                    hidden::layouts(&mut connection, capture, &found.published_ids()).await?;
+                    hidden_columns::layouts(&mut connection, capture, &found.published_ids())
+                        .await?;
                 self.shared.lock().hidden.check_all(capture, &layouts)?;
             }
 
             // The status names the generated columns and unlogged tables, as far as the stream lacks them.
-            generated::warn(&mut connection, capture, &found).await?;
+            generated_columns::warn(&mut connection, capture, &found).await?;
             let mut inspection = None;
             if capture.common.coverage.is_copy() {
-                unlogged::warn(&mut connection, capture).await?;
-                flaws::warn_of_refused_updates(&mut connection, capture, &found).await?;
+                unlogged_tables::warn(&mut connection, capture).await?;
+                table_defects::warn_of_refused_updates(&mut connection, capture, &found).await?;
                 inspection =
                     Some(inspection::run(&mut connection, capture, &found, time_ms).await?);
             }

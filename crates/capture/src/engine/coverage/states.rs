@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::copying::Known;
 use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
 use crate::engine::Name;
-use crate::engine::naming::TOPIC_BYTES_MAX;
+use crate::engine::settings::naming::TOPIC_BYTES_MAX;
 use crate::names::lettered_topic_name;
 
 /// Each change of the facts is a record of the status topic, so the time in them moves in steps.

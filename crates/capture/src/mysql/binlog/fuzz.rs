@@ -13,13 +13,13 @@ use super::{
     RowsEvent, Storage, TableMap, json_text, kind,
 };
 use crate::engine::Name;
-use crate::mysql::catalog::Catalog;
-use crate::mysql::cell::{Cell, code};
-use crate::mysql::charset::Charsets;
 use crate::mysql::ddl::{self, Session, Statement};
-use crate::mysql::definition::Definition;
+use crate::mysql::schema::catalog::Catalog;
+use crate::mysql::schema::definition::Definition;
 use crate::mysql::settings::Capture;
 use crate::mysql::table::Table;
+use crate::mysql::types::cell::{Cell, code};
+use crate::mysql::types::charset::Charsets;
 use crate::mysql::wire::{Connection, Cursor, DecodeError, is_set};
 use crate::parsers::{BinlogCell, BinlogRows, BinlogValue, Parsers};
 

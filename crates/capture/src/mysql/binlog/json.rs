@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::storage::decimal;
-use crate::mysql::cell::{CivilDateTime, code};
+use crate::mysql::types::cell::{CivilDateTime, code};
 use crate::mysql::wire::{Cursor, DecodeError};
 
 /// MySQL allows 100 levels.

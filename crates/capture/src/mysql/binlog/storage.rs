@@ -5,7 +5,7 @@
 
 use klamm_connect_api::data::Decimal;
 
-use crate::mysql::cell::{Cell, CivilDateTime, code};
+use crate::mysql::types::cell::{Cell, CivilDateTime, code};
 use crate::mysql::wire::{Cursor, DecodeError};
 
 /// Widths are in bytes, and a number with a time is the digits of its fraction.

@@ -8,7 +8,7 @@
 
 use super::Storage;
 use crate::engine::Name;
-use crate::mysql::cell::code;
+use crate::mysql::types::cell::code;
 use crate::mysql::wire::{Cursor, DecodeError, is_set, text};
 
 // The types of the optional fields.

@@ -5,7 +5,7 @@
 use super::column::{self, ColumnDeclaration, Key, NO_COLUMN, Position};
 use super::tokens::Tokens;
 use crate::engine::Name;
-use crate::mysql::definition::{Column, Definition};
+use crate::mysql::schema::definition::{Column, Definition};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Change {

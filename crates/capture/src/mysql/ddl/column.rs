@@ -4,7 +4,7 @@
 //! and `list` splits it at its commas.
 
 use super::tokens::{Token, Tokens};
-use crate::mysql::definition::{Column, Family};
+use crate::mysql::schema::definition::{Column, Family};
 
 /// The text that stands for the present time in a default, as in Debezium.
 pub(crate) const NOW: &str = "1970-01-01 00:00:00";

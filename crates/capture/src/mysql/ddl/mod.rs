@@ -1,7 +1,7 @@
 //! Reads the statements of the binlog and of SHOW CREATE TABLE, as far as they decide columns and keys.
 //!
 //! A statement that is not understood is never guessed at: its table loses its definition, which then has to be
-//! proven again (`lookup.rs`).
+//! proven again (`schema/past_definitions.rs`).
 //!
 //! `eat` consumes keywords if they come next, and `is_at` only looks at them.
 

@@ -5,7 +5,7 @@
 
 use super::Change;
 use super::column::ColumnDeclaration;
-use crate::mysql::definition::{Column, Definition, Family, plain};
+use crate::mysql::schema::definition::{Column, Definition, Family, plain};
 
 /// STRICT_TRANS_TABLES and STRICT_ALL_TABLES.
 const STRICT_MODES: u64 = 0b11 << 21;

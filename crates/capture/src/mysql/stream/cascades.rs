@@ -13,9 +13,9 @@ use klamm_connect_api::Error;
 
 use super::Stream;
 use crate::engine::Name;
-use crate::mysql::catalog::renamed;
 use crate::mysql::ddl::{self, Action, ForeignKey, Statement};
-use crate::mysql::lookup;
+use crate::mysql::schema::catalog::renamed;
+use crate::mysql::schema::past_definitions;
 use crate::mysql::table::dotted;
 
 /// The cascading keys of the captured tables and of their ancestors, by the table that has them.
@@ -127,7 +127,7 @@ impl Stream<'_> {
         }
 
         // The cached keys from and to these tables may be outdated. `reach` asks the server for them again.
-        let redefined = lookup::redefined(statement);
+        let redefined = past_definitions::redefined(statement);
         self.cascades.0.retain(|child, keys| {
             !redefined.contains(&child) && keys.iter().all(|key| !redefined.contains(&&key.parent))
         });

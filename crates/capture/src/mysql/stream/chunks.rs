@@ -26,7 +26,7 @@ use crate::engine::{
 };
 use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 use crate::mysql::binlog::{FilePosition, Gtid};
-use crate::mysql::definition::Definition;
+use crate::mysql::schema::definition::Definition;
 use crate::mysql::settings::{Capture, Origin, stop_subject};
 use crate::mysql::table::{KeyText, Table, dotted};
 use crate::mysql::wire::Rows;

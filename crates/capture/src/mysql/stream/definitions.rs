@@ -21,8 +21,8 @@ use crate::engine::{Name, store_position};
 use crate::limits::READ_AHEAD_BYTES_MAX;
 use crate::mysql::binlog::TableMap;
 use crate::mysql::database::DENIED;
-use crate::mysql::definition::Definition;
-use crate::mysql::lookup;
+use crate::mysql::schema::definition::Definition;
+use crate::mysql::schema::past_definitions;
 use crate::mysql::table::{dotted, qualified};
 
 /// The time between attempts to compare the tables that the server has not shown.
@@ -118,7 +118,7 @@ impl Stream<'_> {
         name: &Name,
     ) -> Result<Option<Definition>, Error> {
         if self.catalog.definition(name).is_none() {
-            let proven = lookup::prove(
+            let proven = past_definitions::prove(
                 &mut self.database,
                 std::slice::from_ref(name),
                 &self.position,
@@ -334,7 +334,8 @@ impl Stream<'_> {
     async fn prove(&mut self, name: &Name) -> Result<Option<Definition>, Error> {
         let names = std::slice::from_ref(name);
         let mut proven =
-            lookup::prove(&mut self.database, names, &self.position, &self.log.place).await?;
+            past_definitions::prove(&mut self.database, names, &self.position, &self.log.place)
+                .await?;
         Ok(proven.tables.remove(name).flatten())
     }
 

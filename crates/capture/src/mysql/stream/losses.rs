@@ -9,8 +9,8 @@ use klamm_connect_api::Error;
 
 use super::Stream;
 use crate::engine::Name;
-use crate::mysql::catalog::{dropped_database, renamed};
 use crate::mysql::ddl::{self, Change, Statement};
+use crate::mysql::schema::catalog::{dropped_database, renamed};
 use crate::mysql::table::dotted;
 
 /// The names that a statement ends, and those that it gives to new or renamed tables.

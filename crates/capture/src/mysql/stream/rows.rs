@@ -14,7 +14,7 @@ use super::cascades::CascadeTargets;
 use crate::engine::{Change, Name, Op, Phase};
 use crate::limits::MAPPINGS_MAX;
 use crate::mysql::binlog::{Event, RowChange, RowsEvent, Storage, TableMap, kind};
-use crate::mysql::definition::Definition;
+use crate::mysql::schema::definition::Definition;
 use crate::mysql::settings::{Capture, Origin};
 use crate::mysql::table::{Table, dotted};
 use crate::mysql::wire::{Cursor, DecodeError, text};

@@ -9,12 +9,12 @@ use klamm_connect_api::data::Value;
 use super::Stream;
 use crate::engine::{Change, Name, Op, Phase};
 use crate::mysql::binlog::{Event, Query};
-use crate::mysql::catalog::renamed;
 use crate::mysql::ddl::{Body, Statement, Target};
-use crate::mysql::definition::Definition;
+use crate::mysql::schema::catalog::renamed;
+use crate::mysql::schema::definition::Definition;
+use crate::mysql::schema::{change_events, past_definitions};
 use crate::mysql::table::dotted;
 use crate::mysql::wire::text;
-use crate::mysql::{announce, lookup};
 
 impl Stream<'_> {
     pub(super) async fn on_query(&mut self, event: &Event) -> Result<(), Error> {
@@ -79,7 +79,7 @@ impl Stream<'_> {
         }
         if self.catalog.apply(self.capture, &statement)? {
             self.batch.has_new_definitions = true;
-            self.checks.forget(&lookup::redefined(&statement));
+            self.checks.forget(&past_definitions::redefined(&statement));
             self.give_up_unknown()?;
             self.forget_mappings(true);
             self.chunks.read_again();
@@ -213,9 +213,13 @@ impl Stream<'_> {
             {
                 // An event about a database has an empty table name.
                 let source = capture.source(&(name.clone(), String::new()), Phase::Stream, origin);
-                self.batch
-                    .records
-                    .push(announce::record(capture, source, name, text, Vec::new()));
+                self.batch.records.push(change_events::record(
+                    capture,
+                    source,
+                    name,
+                    text,
+                    Vec::new(),
+                ));
                 return Ok(());
             }
             _ => return Ok(()),
@@ -223,11 +227,15 @@ impl Stream<'_> {
 
         for name in names {
             if capture.announces(name)? {
-                let changes = vec![announce::change(kind, name, self.catalog.definition(name))];
+                let changes = vec![change_events::change(
+                    kind,
+                    name,
+                    self.catalog.definition(name),
+                )];
                 let source = capture.source(name, Phase::Stream, origin);
-                self.batch
-                    .records
-                    .push(announce::record(capture, source, &name.0, text, changes));
+                self.batch.records.push(change_events::record(
+                    capture, source, &name.0, text, changes,
+                ));
             }
         }
         Ok(())

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::Stream;
 use crate::engine::Job;
 use crate::limits::CHUNK_LOCK_TIMEOUT;
-use crate::mysql::cut;
+use crate::mysql::snapshot::start_position;
 use crate::mysql::table::{KeyText, Table, beyond};
 use crate::mysql::wire::{Connection, Rows};
 
@@ -50,7 +50,10 @@ impl Stream<'_> {
             _ if job.is_description() => true,
             _ if self.database.is_mariadb() => {
                 // This begins the chunk's transaction, and returns the binlog position that it sees.
-                cut::begin_on_mariadb(&mut self.database).await?.rank() >= place.rank()
+                start_position::begin_on_mariadb(&mut self.database)
+                    .await?
+                    .rank()
+                    >= place.rank()
             }
             Some(gtids) => {
                 // The server waits up to a second, and answers 0 if it has committed them all.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use klamm_connect_api::Error;
 
 use super::{Connection, Cursor, DecodeError, is_set, text};
-use crate::mysql::cell::{Cell, CivilDateTime, code};
+use crate::mysql::types::cell::{Cell, CivilDateTime, code};
 
 const PREPARE: u8 = 0x16;
 const EXECUTE: u8 = 0x17;

@@ -11,13 +11,14 @@
 //! The stream of a partitioned table lacks the `TRUNCATE` of a partition. Its new file has no statistics, unlike that of
 //! `VACUUM FULL`, but only until it is analyzed.
 //!
-//! A copy uses none of these proofs. It compares each table with a change that it does not understand (`doubts.rs`).
+//! A copy uses none of these proofs. It compares each table with a change that it does not
+//! understand (`catalog_changes.rs`).
 //!
 //! A *missing value* is the default of an added column, which PostgreSQL keeps in the catalog for the older rows. A
 //! *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
 //! *gap* is a stored note that a table has changed without events, which `coverage` keeps.
 
-mod doubts;
+mod catalog_changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,10 +27,10 @@ use klamm_connect_api::{Error, SourceRecord, SourceTaskContext};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{self, LOG_END};
-use super::connection::Connection;
 use super::identity::Publication;
-use super::pgoutput::malformed;
 use super::settings::Capture;
+use super::wire::connection::Connection;
+use super::wire::pgoutput::malformed;
 use crate::engine::{Name, pack, unpack};
 use crate::limits::DEFINITIONS_BYTES_MAX;
 
@@ -376,7 +377,7 @@ impl Rewrites {
         now: &Storage,
     ) -> Vec<Name> {
         if capture.common.coverage.is_copy() {
-            return doubts::new_partitions(&self.known, now);
+            return catalog_changes::new_partitions(&self.known, now);
         }
         let mut differences = self.differences(capture, publication, now);
         differences.retain(|found| {
@@ -409,7 +410,7 @@ impl Rewrites {
         }
 
         if capture.common.coverage.is_copy() {
-            let change = doubts::CatalogChange {
+            let change = catalog_changes::CatalogChange {
                 old: &self.known,
                 new: &now,
                 empty,

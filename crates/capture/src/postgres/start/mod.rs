@@ -15,13 +15,14 @@ use klamm_connect_api::data::Map;
 use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
 
 use self::steps::{Session, Steps};
-use super::connection::Connection;
-use super::hidden::HiddenColumns;
+use super::hidden_columns::HiddenColumns;
 use super::identity::{self, Identity, Publication, Slot, System};
 use super::position::{ResumePoint, is_malformed};
+use super::publication::membership;
 use super::rewrites::Rewrites;
 use super::settings::{Capture, SnapshotMode};
-use super::{membership, snapshot, watch};
+use super::wire::connection::Connection;
+use super::{snapshot, watch};
 use crate::engine::{ALL_TABLES, Backlog, Name};
 
 pub(super) const FAILOVER_VERSION: u32 = 17;

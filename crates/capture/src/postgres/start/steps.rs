@@ -6,11 +6,11 @@ use klamm_connect_api::{Error, Outbox, SourceRecord};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use crate::engine::Name;
-use crate::postgres::connection::Connection;
-use crate::postgres::hidden::{self, Layout};
+use crate::postgres::hidden_columns::{self, Layout};
 use crate::postgres::identity::{Identity, Publication, Slot, System};
 use crate::postgres::rewrites::{self, Storage};
 use crate::postgres::settings::Capture;
+use crate::postgres::wire::connection::Connection;
 use crate::postgres::{catalog, publication};
 
 /// Everything that the start asks of the server and of the worker.
@@ -128,7 +128,7 @@ impl Steps for Session<'_> {
     }
 
     async fn layouts(&mut self, ids: &[u32]) -> Result<Vec<Layout>, Error> {
-        hidden::layouts(self.connection, self.capture, ids).await
+        hidden_columns::layouts(self.connection, self.capture, ids).await
     }
 
     async fn prepare_publication(
@@ -182,6 +182,6 @@ impl Steps for Session<'_> {
     }
 
     async fn store_before_halt(&mut self, records: Vec<SourceRecord>, halt: Error) -> Error {
-        hidden::store_before_halt(self.outbox, records, halt).await
+        hidden_columns::store_before_halt(self.outbox, records, halt).await
     }
 }

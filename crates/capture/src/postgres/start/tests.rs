@@ -8,9 +8,9 @@ use klamm_connect_api::config::Config;
 
 use super::*;
 use crate::engine::Style;
-use crate::postgres::hidden::Layout;
+use crate::postgres::hidden_columns::Layout;
 use crate::postgres::identity::SelectedTable;
-use crate::postgres::membership::Membership;
+use crate::postgres::publication::membership::Membership;
 use crate::postgres::rewrites::Storage;
 
 /// A server and a worker's offsets.
