@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Each database has a folder and a feature of its name. They stand on `engine`, which has the settings, events
-//! and guards that are the same for all. `docs/guides/connect/capture.md` is the manual.
+//! and guards that are the same for all. `docs/guides/connect/capture.md` is the manual, and
+//! `docs/reference/glossary.md` defines terms such as gap, chunk, signal and database copy.
 //!
 //! Users set the level of this code with the logger `klamm_connectors`, so each line of the log names a target
 //! below that logger.

@@ -1,9 +1,5 @@
 //! Checks the server's settings, the user's rights and the tables, and says which statements would
 //! fix their problems.
-//!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
-//! connection's `error_code` is the server's code for the failure of the last command, and 0 if the server has sent
-//! none. `Capture::includes` chooses the tables that have topics, and `Capture::reads` the signal table too.
 
 use klamm_connect_api::{Error, Problem};
 

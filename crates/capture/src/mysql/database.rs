@@ -112,6 +112,7 @@ impl<'c> Database<'c> {
         Ok(connection)
     }
 
+    /// Opens the binlog after the given GTIDs, or without them at the given position.
     pub(super) async fn log(
         &self,
         place: &FilePosition,

@@ -5,9 +5,7 @@
 //! was read must also still be at its position, since a restored or reset server gives the same
 //! numbers to other transactions.
 //!
-//! That last event is the position's *anchor*. The `rank` of a binlog position is its file's number and its offset,
-//! by which positions are ordered. `Database::log` opens the binlog after the given GTIDs, or without them at the
-//! given position. With `ReadOptions::default()` it reads only up to the present end.
+//! That last event is the position's *anchor*.
 
 use klamm_connect_api::Error;
 

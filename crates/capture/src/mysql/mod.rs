@@ -8,12 +8,6 @@
 //! - A row is read with the definition that its table had then. The statements of the binlog move definitions on
 //!   (`schema/catalog.rs`), an unknown one is proven (`schema/past_definitions.rs`), and each is
 //!   compared with what the binlog says.
-//!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
-//! *gap* is a stored note that a table has changed without events, which `coverage` keeps. The *backlog* is the
-//! stored queue of incremental snapshots, which are read in *chunks* while the stream runs. A *hidden* column is one
-//! that the settings mask, truncate or exclude. `Capture::includes` chooses the tables that have topics, and
-//! `Capture::reads` the signal table too.
 
 mod binlog;
 mod check;

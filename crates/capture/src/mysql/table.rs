@@ -1,6 +1,4 @@
 //! One version of a captured table: it turns the rows of the binlog and of queries into values.
-//!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,7 +1,4 @@
 //! Queries of PostgreSQL's catalog.
-//!
-//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
-//! where it behaves as Debezium does.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,5 @@
 //! Checks the server before a connector starts, and finds the statements that would fix its
 //! problems. It changes nothing.
-//!
-//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
-//! where it behaves as Debezium does. A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to
-//! keep a whole database replicated. A publication is *managed* if Klamm adds the chosen tables to it. A table with a
-//! *fatal* defect is not added.
 
 use klamm_connect_api::{Error, Problem};
 use postgres_protocol::escape::{escape_identifier, escape_literal};

@@ -8,11 +8,12 @@
 //! the catalog first shows it, and when the stream does, which may have columns that were dropped or renamed since.
 //! A failed check remembers its suspects, and the task stores them before it halts, since they may be renamed next.
 //!
-//! A *hidden* column is one that the settings mask, truncate or exclude. The settings go by names, so a rename could
-//! publish it. `Secrets::check` remembers a table's columns under a key, and fails if more of one would be published
-//! than before. `suspect_copy` treats a column as hidden if another table hides one of that name. `inherit(from, to)`
-//! copies the entry of a key. The last argument of `Secrets::check` says whether a column still has its name today.
-//! Only then does taking that name out of the settings count as the decision to publish it.
+//! Columns are hidden by name, so a rename can expose one. `Secrets::check` remembers a table's
+//! columns under a key, and fails if more of one would be published than before. `suspect_copy`
+//! treats a column as hidden if another table hides one of that name. `inherit(from, to)` copies
+//! the entry of a key. The last argument of `Secrets::check` says whether a column still has its
+//! name today. Only then does taking that name out of the settings count as the decision to publish
+//! it.
 
 use std::collections::BTreeSet;
 

@@ -221,6 +221,8 @@ impl Capture {
         })
     }
 
+    /// Whether the connector runs under Debezium's class name, where it behaves as Debezium does.
+    /// Otherwise it runs under its short name, `postgres-source`.
     pub(super) fn is_debezium(&self) -> bool {
         self.common.style == Style::Debezium
     }

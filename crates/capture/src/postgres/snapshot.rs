@@ -4,9 +4,6 @@
 //! An interrupted snapshot continues after its last key, and sees the remaining rows as they are then. The
 //! stream still starts where the slot was created, so it replays older changes of these rows and ends at
 //! their current state.
-//!
-//! A *hidden* column is one that the settings mask, truncate or exclude. A row's `Phase` becomes `source.snapshot` in
-//! its event.
 
 use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::unstable::MapModel;

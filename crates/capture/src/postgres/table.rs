@@ -1,9 +1,7 @@
 //! A captured table: its key, its columns' types, and its rows of text as values.
 //!
-//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
-//! where it behaves as Debezium does. `Parser::Released` belongs to the short name. A *copy* (`is_copy`) is a
-//! connector that `klamm database copy` has set up to keep a whole database replicated. In a `Relation`, which
-//! describes a table as the stream does, `is_key` marks the columns of the replica identity.
+//! In a `Relation`, which describes a table as the stream does, `is_key` marks the columns of the
+//! replica identity.
 
 use klamm_connect_api::data::Value;
 use klamm_connect_api::{Error, SourceRecord};
@@ -36,6 +34,7 @@ pub(super) struct Table<'c> {
 }
 
 enum Parser {
+    /// The types of `postgres-source`.
     Released(ColumnType),
     Debezium(Form),
 }

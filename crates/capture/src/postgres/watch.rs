@@ -4,10 +4,6 @@
 //! PostgreSQL does not shut down before its streams are read to their end. So while the stream is stalled, the
 //! watch connects every second, and has the task hang up when the server refuses. It keeps no session, since a
 //! smart shutdown would wait for that.
-//!
-//! The identity is the stored list of the captured tables and their publication, with their ids. A gap is a change of
-//! rows that has no events; `coverage` keeps the gaps for the task's status. A copy is a connector that feeds the copy
-//! of a whole database, and closes its gaps by itself with snapshots.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};

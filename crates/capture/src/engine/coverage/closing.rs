@@ -14,9 +14,7 @@
 //! A topic that has lost its start no longer has all keys, so lost rows may remain in the copies.
 //! The snapshot then closes only the gaps in which no row was lost.
 //!
-//! A gap is a change of a table that its topic lacks; a lasting one has a cause that no snapshot removes. The copies
-//! are the tables that sinks build from the topic. With `is_copy`, the connector is the source of `klamm database
-//! copy`, which requests its snapshots by itself.
+//! The copies are the tables that sinks build from the topic.
 
 use std::time::Instant;
 

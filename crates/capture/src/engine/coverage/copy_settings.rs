@@ -108,6 +108,7 @@ impl CopySettings {
 }
 
 impl Coverage {
+    /// Whether the connector is the source of a database copy (`klamm database copy`).
     pub(crate) fn is_copy(&self) -> bool {
         self.copy.is_some()
     }

@@ -4,9 +4,8 @@
 //! The ids spare a snapshot only where they prove a rename. A sink may also have missed any of the
 //! earlier records, through compaction, so one record without ids leaves all renames in doubt.
 //!
-//! A column keeps its id through renames, and a later column has a higher one. Ids count within a series; a table that
-//! is made again begins another. A signature is the hash of a type. A gap is a change that only a new snapshot brings
-//! to the sinks. With `is_copy`, the connector is the source of `klamm database copy`.
+//! A column keeps its id through renames, and a later column has a higher one. Ids count within a
+//! series; a table that is made again begins another. A signature is the hash of a type.
 
 use klamm_columns::copy::{Definition, hash, signature};
 use klamm_columns::ids::{self, Series};

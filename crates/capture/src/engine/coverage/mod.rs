@@ -15,8 +15,7 @@
 //! The gaps are an offset of their own. A connector sends [`Coverage::take_record`] before the position that has
 //! passed the gap.
 //!
-//! A database's copy (`is_copy`) is a source with its sinks, as `klamm database copy` sets them up. The copies of a
-//! table are whatever any readers build from its topic.
+//! The copies of a table are whatever any readers build from its topic.
 
 mod budget;
 mod closing;

@@ -1,9 +1,5 @@
 //! Reports the state of each table of a copy, in the facts of the task's status. `klamm_operations::databases`
 //! reads them.
-//!
-//! A copy is a source with its sinks, as `klamm database copy` sets them up. A gap is a change of a table that its
-//! topic lacks; a lasting one has a cause that no snapshot removes. After a snapshot, the worker's sweep deletes the
-//! keys that the snapshot has not sent.
 
 use klamm_connect_api::Error;
 use serde_json::{Value, json};

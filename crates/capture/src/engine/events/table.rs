@@ -1,7 +1,4 @@
 //! One version of a captured table, and its changes as records in Debezium's envelope.
-//!
-//! A copy is a source with its sinks, as `klamm database copy` sets them up. The coverage tracks the changes that the
-//! topics lack. `Style::Released` is the form of `postgres-source`, with a shorter envelope and no headers.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Once};
@@ -226,7 +223,8 @@ impl Table {
         })
     }
 
-    /// Whether it is a copy's table without a key, which one query must read whole.
+    /// Whether it is a copy's table without a key. Its row numbers serve as keys, so one query must
+    /// read it whole, into a spool whose pages are the chunks.
     pub(crate) fn is_numbered(&self) -> bool {
         self.next_number.is_some()
     }

@@ -16,6 +16,7 @@ use crate::engine::{CommonSettings, Name, Requests, Signal};
 /// The filter of a job that reads no row, and only sends the definition of a copy's table. This is a stored format.
 const NO_ROWS: &str = "FALSE";
 
+/// The stored queue of incremental snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Backlog {
     jobs: VecDeque<Job>,
@@ -26,6 +27,7 @@ pub(crate) struct Backlog {
     signals: SignalPosition,
 }
 
+/// The incremental snapshot of one table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) table: Name,
@@ -88,6 +90,7 @@ impl Job {
         }
     }
 
+    /// Whether the job reads no row, and only sends the table's definition.
     pub(crate) fn is_description(&self) -> bool {
         self.filter.as_deref() == Some(NO_ROWS)
     }

@@ -1,8 +1,7 @@
 //! Documents and their changes as records in Debezium's envelope.
 //!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
-//! *gap* is a stored note that a table has changed without events, which `coverage` keeps. An `op` is Debezium's: `r`
-//! for a read of a snapshot, and `c`, `u` or `d` for a create, an update or a delete.
+//! An `op` is Debezium's: `r` for a read of a snapshot, and `c`, `u` or `d` for a create, an update
+//! or a delete.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};

@@ -8,9 +8,7 @@
 //!
 //! `debezium.rs` and `vendor.rs` run it under the class names of the Java connectors, with their events and offsets.
 //!
-//! `coverage` keeps the *gaps*, which are stored notes of changes without events. Its `is_copy` is not about the
-//! first copy: it says that `klamm database copy` has set the connector up. The *backlog* is the stored queue of
-//! incremental snapshots, which are read in *chunks* while the stream runs.
+//! `is_copy` is not about the first copy: it says that the connector is part of a database copy.
 
 mod check;
 mod chunks;

@@ -1,7 +1,6 @@
 //! Follows the change stream.
 //!
-//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A `primary` without a
-//! `replica_set` is a mongos, the router of a sharded cluster.
+//! A `primary` without a `replica_set` is a mongos, the router of a sharded cluster.
 
 use bson::raw::cstr;
 use bson::{RawArrayBuf, RawBson, RawDocument, RawDocumentBuf, rawdoc};

@@ -1,7 +1,4 @@
 //! A binlog event, and the bodies of those that begin a transaction, hold a statement or hold rows.
-//!
-//! A `Cursor` has the unread bytes in its field `.0`. `little(n)` and `big(n)` read an integer of `n` bytes in that
-//! byte order. `packed` and `varying` read MySQL's two kinds of variable-length integers.
 
 use std::io::Read;
 

@@ -1,7 +1,4 @@
 //! The forms in which rows of the binlog hold their values.
-//!
-//! A `Cursor` has the unread bytes in its field `.0`. `little(n)` and `big(n)` read an integer of `n` bytes in that
-//! byte order, and `prefixed(n)` reads bytes that follow a length of `n` bytes.
 
 use klamm_connect_api::data::Decimal;
 

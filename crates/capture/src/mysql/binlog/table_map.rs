@@ -2,9 +2,6 @@
 //!
 //! It always has the types. MySQL 8 adds signs and character sets, and `binlog_row_metadata=FULL` adds the names,
 //! the options of ENUM and SET, and the primary key.
-//!
-//! A `Cursor` has the unread bytes in its field `.0`. `packed` reads a length-encoded integer, and `counted` reads
-//! bytes that follow such a length.
 
 use super::Storage;
 use crate::engine::Name;

@@ -1,6 +1,4 @@
 //! The clauses of ALTER TABLE, and what they make of a definition.
-//!
-//! `eat` consumes keywords if they come next, and `is_at` only looks at them.
 
 use super::column::{self, ColumnDeclaration, Key, NO_COLUMN, Position};
 use super::tokens::Tokens;

@@ -1,7 +1,4 @@
 //! Reads the definition of a column or of a key.
-//!
-//! `eat` consumes keywords if they come next, and `is_at` only looks at them. `group` consumes a part in parentheses,
-//! and `list` splits it at its commas.
 
 use super::tokens::{Token, Tokens};
 use crate::mysql::schema::definition::{Column, Family};

@@ -2,8 +2,6 @@
 //!
 //! A statement that is not understood is never guessed at: its table loses its definition, which then has to be
 //! proven again (`schema/past_definitions.rs`).
-//!
-//! `eat` consumes keywords if they come next, and `is_at` only looks at them.
 
 mod alter;
 mod column;

@@ -151,6 +151,7 @@ impl<'a> Tokens<'a> {
         choices.iter().any(|keywords| self.eat(keywords))
     }
 
+    /// Whether one of these keywords comes next. It consumes nothing.
     pub(super) fn is_at(mut self, choices: &[&str]) -> bool {
         self.eat_any(choices)
     }

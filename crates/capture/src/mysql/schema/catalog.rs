@@ -3,9 +3,6 @@
 //!
 //! They are an offset of their own, which takes the place of Debezium's schema history. Without transactions the
 //! worker may store only one of two offsets, so this one has a version and a whole position of its own.
-//!
-//! A `Name` is the pair of a database and a table. `Capture::includes` chooses the tables that have topics, and
-//! `Capture::reads` the signal table too.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Debezium's events about changes of tables, which go to the topic that is named by the prefix alone.
 //!
-//! A `Name` is the pair of a database and a table. Its table is empty in an event about a database, and both parts
-//! are empty in one about the server.
+//! The table of a `Name` is empty in an event about a database, and both parts are empty in one
+//! about the server.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

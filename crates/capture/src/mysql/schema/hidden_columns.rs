@@ -3,9 +3,9 @@
 //! A statement never halts the task, since the definitions may already be ahead of the position then. The first row
 //! that would publish a hidden column does, unless it belongs to a database copy, which leaves the column out.
 //!
-//! A *hidden* column is one that the settings mask, truncate or exclude. The settings go by names, so a rename could
-//! publish it. `secrets` remembers these columns for each table, by their *labels* (names in lower case).
-//! `inherit(from, to)` gives one table the entries of another, and `relabel` renames or drops entries.
+//! The settings hide columns by name, so a rename could publish one. `secrets` remembers them for
+//! each table, by their *labels* (names in lower case). `inherit(from, to)` gives one table the
+//! entries of another, and `relabel` renames or drops entries.
 
 use std::collections::BTreeSet;
 

@@ -2,8 +2,6 @@
 //!
 //! The server shows only the present definition. It held at the position if no statement between there and the end
 //! of the binlog names the table, so that part of the log is read ahead. Statements that only add are undone.
-//!
-//! The `rank` of a binlog position is its file's number and its offset, by which positions are ordered.
 
 use std::collections::BTreeMap;
 

@@ -7,8 +7,7 @@
 //! A name alone does not prove that a copy has its table's rows. gh-ost's names are its own, but a
 //! person may call a table `_orders_new`. So that one counts only with the tool's triggers.
 //!
-//! A copy's *origin* is the table that it will replace. A *gap* is a stored note that a table has changed without
-//! events. A `Name` is the pair of a database and a table.
+//! A copy's *origin* is the table that it will replace.
 
 use klamm_connect_api::Error;
 use serde::{Deserialize, Serialize};

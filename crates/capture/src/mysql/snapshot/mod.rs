@@ -3,10 +3,6 @@
 //! After an interruption it continues after its last row, as of a later moment. The stream keeps
 //! the position of the first attempt, so it brings the earlier rows up to date, and repeats some
 //! changes that the later ones have.
-//!
-//! `Capture::includes` chooses the tables that have topics, and `Capture::reads` the signal table too. A connection's
-//! `error_code` is the server's code for the failure of the last command, and 0 if the server has sent none. A row's
-//! `Phase` becomes `source.snapshot` in its event.
 
 pub(super) mod start_position;
 

@@ -3,9 +3,6 @@
 //! In MariaDB, and in MySQL before 9.6, the binlog has only the change of the parent. The keys are
 //! those that the server shows today. A stream that is behind may so miss a key that was dropped
 //! since, or whose parent was renamed. Those statements therefore count as changes too.
-//!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated.
-//! `note_cascade` makes a comparison of a table due.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,15 +1,5 @@
 //! Snapshots beside the stream: signals, and the query of each chunk. [`Window`] says why the rows are right.
 //!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. The
-//! *backlog* is the stored queue of *jobs*, each of which reads one table. A *description* is a job that reads no row
-//! and only sends the definition. In a copy, a table without a key is *numbered*: its row numbers serve as keys, and
-//! one query reads it into a *spool* (a temporary file), whose pages are the chunks.
-//!
-//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A requested snapshot
-//! closes gaps: the worker *marks* the topic's end before it (`begin_closing`, `begin_numbering`), and afterwards
-//! deletes the keys without a record behind the mark (`end_closing`). A *stopped* table is one whose changes are left
-//! out after a failure.
-//!
 //! A chunk stays *open* until the stream reaches the end that the binlog had after its query. Rows that the stream
 //! changes meanwhile are taken out of it, so that it overwrites no newer change.
 

@@ -4,9 +4,6 @@
 //! the server's before its first row, and a proven one replaces it. If the stream is too far behind for a proof,
 //! that waits until it has caught up, and a difference is then a gap.
 //!
-//! A *proof* takes today's definition, reads the binlog ahead to its end, and undoes the statements on the way. It
-//! fails if one of them cannot be undone. A *gap* is a stored note that a table's events are missing or wrong.
-//!
 //! The *catalog* has the definitions at the stream's position, and `has_new_definitions` has it stored with the batch.
 //! A *map* is the binlog's event that gives the column types of the rows after it.
 

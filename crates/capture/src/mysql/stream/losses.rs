@@ -1,9 +1,8 @@
 //! Finds the statements that add, remove or change rows without events, and those that give two
 //! tables one topic.
 //!
-//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A `Name` is the pair of
-//! a database and a table. A *copy* in `on_renamed_to` is the altered table that gh-ost or pt-online-schema-change
-//! fills and swaps in.
+//! A *copy* in `on_renamed_to` is the altered table that gh-ost or pt-online-schema-change fills
+//! and swaps in.
 
 use klamm_connect_api::Error;
 

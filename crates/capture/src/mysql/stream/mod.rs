@@ -5,10 +5,6 @@
 //! and `xa.rs` transactions that are decided later. `definitions.rs` finds the columns of rows, and `losses.rs` the
 //! rows that come or go without events. `chunks.rs` and `visibility.rs` read the snapshots beside the stream.
 //! `cascades.rs` follows the foreign keys of a copy.
-//!
-//! The *backlog* is the stored queue of incremental snapshots, which are read in *chunks* while the stream runs. A
-//! *gap* is a stored note that a table has changed without events, which `coverage` keeps. The `rank` of a binlog
-//! position is its file's number and its offset, by which positions are ordered.
 
 mod cascades;
 mod chunks;

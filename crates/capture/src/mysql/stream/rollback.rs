@@ -2,8 +2,6 @@
 //!
 //! The binlog has such rows if their transaction also made a temporary table or changed one of MyISAM. So the records
 //! of a transaction stay in the batch until it ends, up to a limit. A rollback of records that were sent is a gap.
-//!
-//! A *gap* is a stored note that a table's topic no longer matches it.
 
 use klamm_connect_api::Error;
 

@@ -1,8 +1,4 @@
 //! Turns the rows of the binlog into records, each with the definition that its table had then.
-//!
-//! `Capture::includes` chooses the tables that have topics, and `Capture::reads` the signal table too. A row that is
-//! inserted there is a *signal*: a command such as a request for a snapshot. At a change that cannot be captured,
-//! `stop` halts the task. If the settings say so, it only *stops* the table, whose changes are then left out.
 
 use std::sync::Arc;
 

@@ -1,7 +1,4 @@
 //! The statements of the binlog: the frames of transactions, changes of tables, and changes that have no rows.
-//!
-//! A `Name` is the pair of a database and a table. At a change that cannot be captured, `stop` halts the task. If the
-//! settings say so, it only *stops* the table, whose changes are then left out.
 
 use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;

@@ -4,8 +4,6 @@
 //! without a lock: first with the changes that are not committed yet, and then without them. A row that is the same
 //! both times has all that was streamed. Any other has a writer, which keeps all others out until it ends. So the row
 //! has caught up once its committed state changes, or both reads agree on it.
-//!
-//! A *job* is the incremental snapshot of one table, and a *chunk* is the rows of one of its queries.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -2,10 +2,6 @@
 //!
 //! Small ones wait in memory. The others, and those that were prepared before the task started, are read from the
 //! binlog again, so the offsets need not know of them.
-//!
-//! The `rank` of a binlog position is its file's number and its offset, by which positions are ordered. At a change
-//! that cannot be captured, `stop` halts the task. If the settings say so, it only *stops* the table, whose changes
-//! are then left out.
 
 use std::collections::HashMap;
 

@@ -1,9 +1,6 @@
 //! A column's schema in Debezium's events, and its values.
 //!
-//! A `Cell::Stored` has bytes from the binlog, in the table's own form. A `Cell::Sent` has bytes
-//! from a query, where text is UTF-8. A `CivilDateTime` is a date and time without a zone, whose
-//! `parts` run from the year to the second. The `length` of a column of times is its digits after
-//! the second.
+//! The `length` of a column of times is its digits after the second.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -12,6 +12,7 @@ impl From<DecodeError> for Error {
     }
 }
 
+/// The bytes that have not been read yet.
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
 

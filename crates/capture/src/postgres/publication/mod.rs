@@ -1,11 +1,4 @@
 //! Reads the publication, and adds the chosen tables to it unless they have a [defect](table_defects).
-//!
-//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
-//! where it behaves as Debezium does. A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to
-//! keep a whole database replicated.
-//!
-//! A publication is *managed* if Klamm adds the tables to it. With `has_roots`, it publishes partitions under their
-//! table's name. The `Identity` is stored with the offsets, and lists the tables that were captured so far.
 
 pub(super) mod membership;
 pub(super) mod table_defects;

@@ -1,7 +1,5 @@
 //! Finds the tables whose capture would harm the application or mix up rows, and the statements
 //! that fix them.
-//!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated.
 
 use klamm_connect_api::Error;
 

@@ -14,9 +14,8 @@
 //! A copy uses none of these proofs. It compares each table with a change that it does not
 //! understand (`catalog_changes.rs`).
 //!
-//! A *missing value* is the default of an added column, which PostgreSQL keeps in the catalog for the older rows. A
-//! *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
-//! *gap* is a stored note that a table has changed without events, which `coverage` keeps.
+//! A *missing value* is the default of an added column, which PostgreSQL keeps in the catalog for
+//! the older rows.
 
 mod catalog_changes;
 

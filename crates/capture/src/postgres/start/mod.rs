@@ -1,8 +1,7 @@
 //! The start of a task: it checks the server against the stored offsets, and prepares publication and slot.
 //!
-//! Several offsets are stored beside the position. The *identity* names the server, the slot, the publication and the
-//! captured tables. The *backlog* is the stored queue of incremental snapshots, which are read in *chunks* while the
-//! stream runs. A *gap* is a stored note that a table has changed without events, which `coverage` keeps.
+//! Several offsets are stored beside the position. The *identity* names the server, the slot, the
+//! publication and the captured tables.
 //!
 //! This file has the decisions, and `steps.rs` the queries and the writes. The task may be killed between any two
 //! steps, and between any two of its offsets, so their order matters. The tests try each of those places.

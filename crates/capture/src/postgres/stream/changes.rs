@@ -1,10 +1,4 @@
 //! Turns the stream's messages into records with their offsets.
-//!
-//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
-//! where it behaves as Debezium does. A *gap* is a stored note that a table has changed without events. A *chunk* has
-//! rows of an incremental snapshot, and waits until the stream has caught up with its query. A *signal* is a command
-//! in a row of the signal table. At a change that cannot be sent, `stop` halts the task, or stops only the table if
-//! the settings say so.
 
 use std::collections::HashMap;
 

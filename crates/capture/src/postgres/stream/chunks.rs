@@ -4,15 +4,6 @@
 //! and PostgreSQL logs a commit before it shows it, so a chunk waits for the streamed transactions of its table. A
 //! job's first chunk also waits for the table's open writers: they may have written before the table was published,
 //! or may have been streamed by an earlier task.
-//!
-//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. The
-//! *backlog* is the stored queue of *jobs*, each of which reads one table. A *description* is a job that reads no row
-//! and only sends the definition. In a copy, a table without a key is *numbered*: its row numbers serve as keys, and
-//! one query reads it into a *spool* (a temporary file), whose pages are the chunks.
-//!
-//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A requested snapshot
-//! closes gaps: the worker *marks* the topic's end before it (`begin_closing`, `begin_numbering`), and afterwards
-//! deletes the keys without a record behind the mark (`end_closing`).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

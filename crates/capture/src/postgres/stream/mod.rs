@@ -3,10 +3,6 @@
 //! With `synchronous_standby_names = '*'` PostgreSQL takes any client that names a flushed position for a standby,
 //! and commits would wait for it. So a status update names none, and a confirmation is withdrawn in the same packet.
 //! The slot keeps what was confirmed.
-//!
-//! An *announcement* sends the received log position to the worker as an offset. Only a stored one is confirmed to
-//! the slot. A *chunk* has rows of an incremental snapshot, and waits in its *window* until the stream has passed its
-//! query.
 
 pub(super) mod changes;
 pub(super) mod checkpoints;
