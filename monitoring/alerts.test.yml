@@ -293,3 +293,36 @@ tests:
           - {labels: '{alertname="KlammCoordinatorUnloadable"}', value: 1}
           - {labels: '{alertname="KlammDamageFound"}', value: 1}
           - {labels: '{alertname="KlammScrubOverdue", instance="weekly"}', value: 1}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_raftmetrics_number_of_voters', values: 1x9 2x9 3x10 2x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="KlammTwoVoters"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'up', values: 1x30 0x90}
+      - {series: 'klamm_registry_build_info', values: 1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="KlammRegistryDown"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'up', values: 1x30 0x90}
+      - {series: 'kafka_connect_worker_task_count', values: 0x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="KlammConnectWorkerDown"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="node"}', values: 1x30 0x90}
+      - {series: 'klamm_build_info{instance="node"}', values: 1x30}
+      - {series: 'kafka_connect_worker_task_count{instance="worker"}', values: 0x120}
+      - {series: 'klamm_registry_build_info{instance="registry"}', values: 1x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="KlammNodeDown"}', value: 1}]}

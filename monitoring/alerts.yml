@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Scrape all nodes of one cluster in one job.
+# Alert rules for Prometheus. Scrape all nodes of one cluster in one job, and each kind of service in a job of its own.
 groups:
   - name: klamm
     rules:
@@ -33,6 +33,15 @@ groups:
         annotations:
           summary: "The controller on {{ $labels.instance }} has lost its vote with its metadata disk"
           description: Run klamm doctor, which prints the commands that restore the vote.
+
+      # Replacing a voter and growing from one to three pass through two voters for a short time.
+      - alert: KlammTwoVoters
+        expr: max by (job) (kafka_server_raftmetrics_number_of_voters) == 2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata quorum of {{ $labels.job }} has two voters, so it tolerates no failure"
+          description: Add a third voter with klamm quorum add-voter.
 
       - alert: KlammOfflinePartitions
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
@@ -168,6 +177,27 @@ groups:
         annotations:
           summary: "The {{ $labels.service }} service on {{ $labels.instance }} cannot run"
           description: Run klamm doctor.
+
+      # A job that also has nodes is left to KlammNodeDown, here and in the next rule.
+      - alert: KlammRegistryDown
+        expr: >-
+          up == 0 and on (job) last_over_time(klamm_registry_build_info[1d])
+          unless on (job) last_over_time(klamm_build_info[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The schema registry {{ $labels.instance }} does not respond"
+          description: Read its log and start it again.
+
+      - alert: KlammConnectWorkerDown
+        expr: >-
+          up == 0 and on (job) last_over_time(kafka_connect_worker_task_count[1d])
+          unless on (job) last_over_time(klamm_build_info[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The Connect worker {{ $labels.instance }} does not respond"
+          description: Read its log and start it again.
 
       - alert: KlammAuditRecordsDropped
         expr: increase(klamm_log_lines_dropped_total{log="audit"}[15m]) > 0

@@ -117,6 +117,8 @@ pub struct Findings {
     pub copies: Survey,
     /// Voters whose node runs with another metadata disk than the one that has the vote.
     pub replaced_voters: Vec<i32>,
+    /// The number of voters; 0 if the quorum is unknown.
+    pub voter_count: usize,
     /// The reports of the serving brokers on themselves. Only [`check`] asks for them.
     pub conditions: BTreeMap<i32, Condition>,
     /// The number of offline log directories.
@@ -329,6 +331,7 @@ impl Findings {
     pub fn note_quorum(&mut self, quorum: &Quorum) {
         self.has_quorum_leader = quorum.leader >= 0;
         self.voters_behind = voters_behind(quorum);
+        self.voter_count = quorum.voters.len();
 
         // The leader remembers an observer for a while, so the node's former disk may be listed as one.
         let is_replaced = |voter: &&QuorumReplica| {
@@ -629,6 +632,20 @@ mod tests {
     }
 
     #[test]
+    fn two_voters_break_a_rule_that_holds_up_no_restart() {
+        for (count, expected) in [(1, None), (2, Some("voter-count")), (3, None)] {
+            let mut picture = picture(Vec::new());
+            picture.cluster.brokers.truncate(1);
+            picture.quorum.voters = (1..=count).map(|id| voter(id, 100, 50_000)).collect();
+
+            let findings = picture.findings();
+            let broken = findings.violations().pop();
+            assert_eq!(broken.map(|violation| violation.rule.check), expected);
+            assert_eq!(findings.problems(), [] as [&str; 0]);
+        }
+    }
+
+    #[test]
     fn replicas_on_their_way_are_not_missed() {
         let mut picture = picture(vec![partition(0, Some(1), &[1, 2, 3], &[1, 2])]);
         assert_eq!(picture.findings().under_replicated.len(), 1);
@@ -696,7 +713,7 @@ mod tests {
         findings.note_conditions(&(1..).zip(answers).collect());
         assert_eq!(
             findings.problems(),
-            ["1 broker does not serve", "1 disk is full or silent"]
+            ["1 broker does not serve", "1 disk is full or unresponsive"]
         );
         assert_eq!(
             Vec::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)),

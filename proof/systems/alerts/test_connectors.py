@@ -43,6 +43,11 @@ class Connectors(Case):
         with self.cause_of("KlammCaptureFallsBehind", "KlammConnectTaskFailed", quiet_for="16m"):
             database.kill()
 
+    @provokes(KlammConnectWorkerDown="service-fails")
+    def test_the_worker_stops(self):
+        with self.cause_of():
+            self.stop(self.worker)
+
     @provokes(KlammTableWaits=None)
     def test_a_copied_database_gets_a_table_without_a_key(self):
         database = self.database()

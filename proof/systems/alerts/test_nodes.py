@@ -46,8 +46,8 @@ class Availability(Case):
             for node in self.nodes[1:]:
                 node.end()
 
-    @provokes(KlammVoterReplaced="voter-replaced")
-    def test_a_voter_gets_a_new_disk(self):
+    def dynamic_quorum(self):
+        """Starts three voters. Returns their processes, and a function that formats and starts one again."""
         brokers, voters = [address() for _ in range(3)], [address() for _ in range(3)]
         cluster, *disks = (self.sh("klamm random-uuid").strip() for _ in range(4))
         initial = ",".join(f"{node}@{voters[node - 1]}:{disks[node - 1]}" for node in [1, 2, 3])
@@ -63,11 +63,29 @@ class Availability(Case):
         nodes = {node: start(node, f"--initial-controllers={initial}") for node in [1, 2, 3]}
         self.use(brokers[0])
         until(lambda: self.sh("klamm cluster health --brokers 3", None) == "healthy\n", what="the cluster")
+        return nodes, start
+
+    @provokes(KlammVoterReplaced="voter-replaced")
+    def test_a_voter_gets_a_new_disk(self):
+        nodes, start = self.dynamic_quorum()
         self.watch()
         with self.cause_of():
             nodes[3].end()
             shutil.rmtree(self.folder / "node3-data")
             start(3, "--no-initial-controllers")
+
+    @provokes(KlammTwoVoters="voter-count")
+    def test_a_voter_is_removed_and_not_replaced(self):
+        self.dynamic_quorum()
+        self.watch()
+        with self.cause_of():
+            self.sh("klamm quorum remove-voter 3 --yes")
+
+        problem = "two voters, so it tolerates no failure"
+        self.assertIn(problem, self.sh("klamm cluster health 2>&1"))
+        self.assertIn(problem, self.sh("klamm cluster health --strict", 1))
+        self.sh("klamm quorum add-voter --config node3.properties")
+        until(lambda: self.sh("klamm cluster health --strict 2>&1", None) == "healthy\n", what="three voters")
 
     @provokes(KlammSlowProduce=None)
     def test_a_follower_stalls_again_and_again(self):
@@ -92,6 +110,15 @@ class Availability(Case):
         with self.cause_of():
             self.sh("klamm config set --topic _schemas cleanup.policy=delete")
             self.restart(1)
+
+    @provokes(KlammRegistryDown="service-fails")
+    def test_a_standalone_registry_stops(self):
+        self.start()
+        url = self.environment["KLAMM_REGISTRY"] = f"http://{address()}"
+        registry = self.spawn("registry", KLAMM, "registry", f"--set=listeners={url}")
+        self.watch(registry=url.removeprefix("http://"))
+        with self.cause_of():
+            self.stop(registry)
 
 
 class Limits(Case):

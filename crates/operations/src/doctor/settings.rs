@@ -257,11 +257,15 @@ pub(super) fn judge_brokers(
                 .step("add two nodes, or take backups:")
                 .run("klamm backup --to PLACE"),
         );
-    } else if brokers >= 3 && (voters == 1 || voters == 2) {
-        // Smaller clusters are not asked for three voters. No voters at all means that the quorum is unknown.
+    }
+
+    // No voters at all means that the quorum is unknown.
+    if voters == 2 || (voters == 1 && brokers >= 3) {
+        // A smaller cluster may have no machine for a third voter, so its exit code stays 0.
+        let severity = if brokers >= 3 { Warning } else { Notice };
         findings.push(
             Finding::new(
-                Warning,
+                severity,
                 "voter-count",
                 format!(
                     "The metadata quorum has only {voters} of the 3 voters needed to tolerate a failure"

@@ -535,10 +535,7 @@ fn the_guide_has_a_paragraph_for_each_alert_and_a_row_for_each_check() {
     assert_eq!(rows.collect::<Vec<_>>(), super::checks());
 
     for rule in health::RULES {
-        assert!(
-            rule.alert.is_none_or(|alert| alerts.contains(&alert)),
-            "{rule:?}"
-        );
+        assert!(alerts.contains(&rule.alert), "{rule:?}");
         assert!(super::checks().contains(&rule.check), "{rule:?}");
     }
 }

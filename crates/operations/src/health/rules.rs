@@ -20,7 +20,7 @@ pub(crate) const DISK_PERCENT_MAX: u64 = 95;
 pub enum Scope {
     /// Replication and the metadata quorum. Only these rules hold up a rolling restart.
     Cluster,
-    /// A node's disks, certificates and limits.
+    /// The nodes' number, disks, certificates and limits.
     Nodes,
     /// Connectors, the schema registry and the other services, which are clients of the cluster.
     Services,
@@ -36,8 +36,8 @@ pub struct Rule {
     pub scope: Scope,
     /// Whether clients fail already, or will after the next restart.
     pub is_critical: bool,
-    /// The alert in `monitoring/alerts.yml`. A service that is down reports no metric, so it has none.
-    pub alert: Option<&'static str>,
+    /// The alert in `monitoring/alerts.yml`.
+    pub alert: &'static str,
     /// The problem in the singular and the plural. `{}` stands for the count.
     wording: [&'static str; 2],
     count: fn(&Findings) -> usize,
@@ -59,7 +59,7 @@ pub static RULES: &[Rule] = &[
         check: "no-controller",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: Some("KlammNoActiveController"),
+        alert: "KlammNoActiveController",
         wording: ["the metadata quorum has no leader"; 2],
         count: |findings| usize::from(!findings.has_quorum_leader),
     },
@@ -67,7 +67,7 @@ pub static RULES: &[Rule] = &[
         check: "broker-fenced",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: Some("KlammBrokerFenced"),
+        alert: "KlammBrokerFenced",
         wording: ["1 broker does not serve", "{} brokers do not serve"],
         count: |findings| findings.fenced.len(),
     },
@@ -75,7 +75,7 @@ pub static RULES: &[Rule] = &[
         check: "broker-fenced",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: Some("KlammNodeDown"),
+        alert: "KlammNodeDown",
         wording: [
             "1 expected broker is missing",
             "{} expected brokers are missing",
@@ -86,7 +86,7 @@ pub static RULES: &[Rule] = &[
         check: "voter-behind",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: Some("KlammNodeDown"),
+        alert: "KlammNodeDown",
         wording: ["1 voter is behind", "{} voters are behind"],
         count: |findings| findings.voters_behind.len(),
     },
@@ -94,10 +94,10 @@ pub static RULES: &[Rule] = &[
         check: "voter-replaced",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: Some("KlammVoterReplaced"),
+        alert: "KlammVoterReplaced",
         wording: [
-            "1 voter has lost its vote with its disk",
-            "{} voters have lost their votes with their disks",
+            "1 voter has lost its vote, because its metadata disk was replaced",
+            "{} voters have lost their votes, because their metadata disks were replaced",
         ],
         count: |findings| findings.replaced_voters.len(),
     },
@@ -105,7 +105,7 @@ pub static RULES: &[Rule] = &[
         check: "partitions-offline",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: Some("KlammOfflinePartitions"),
+        alert: "KlammOfflinePartitions",
         wording: ["1 partition has no leader", "{} partitions have no leader"],
         count: |findings| findings.offline.len(),
     },
@@ -113,7 +113,7 @@ pub static RULES: &[Rule] = &[
         check: "partitions-below-minimum",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: Some("KlammWritesRefused"),
+        alert: "KlammWritesRefused",
         wording: [
             "1 partition is below min.insync.replicas",
             "{} partitions are below min.insync.replicas",
@@ -124,7 +124,7 @@ pub static RULES: &[Rule] = &[
         check: "partitions-out-of-sync",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: Some("KlammUnderReplicatedPartitions"),
+        alert: "KlammUnderReplicatedPartitions",
         wording: [
             "1 partition has replicas out of sync",
             "{} partitions have replicas out of sync",
@@ -135,15 +135,18 @@ pub static RULES: &[Rule] = &[
         check: "node-sick",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: Some("KlammDiskSick"),
-        wording: ["1 disk is full or silent", "{} disks are full or silent"],
+        alert: "KlammDiskSick",
+        wording: [
+            "1 disk is full or unresponsive",
+            "{} disks are full or unresponsive",
+        ],
         count: |findings| findings.stopped_disks.len(),
     },
     Rule {
         check: "replicas-suspect",
         scope: Scope::Cluster,
         is_critical: false,
-        alert: Some("KlammReplicasSuspect"),
+        alert: "KlammReplicasSuspect",
         wording: ["1 replica is suspect", "{} replicas are suspect"],
         count: |findings| findings.copies.suspect_replica_count(),
     },
@@ -151,7 +154,7 @@ pub static RULES: &[Rule] = &[
         check: "offsets-lost",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: Some("KlammOffsetsLost"),
+        alert: "KlammOffsetsLost",
         wording: [
             "1 partition has lost offsets",
             "{} partitions have lost offsets",
@@ -162,7 +165,7 @@ pub static RULES: &[Rule] = &[
         check: "coordinator-unloadable",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: Some("KlammCoordinatorUnloadable"),
+        alert: "KlammCoordinatorUnloadable",
         wording: [
             "1 coordinator cannot be loaded",
             "{} coordinators cannot be loaded",
@@ -173,18 +176,27 @@ pub static RULES: &[Rule] = &[
         check: "node-login-fails",
         scope: Scope::Cluster,
         is_critical: true,
-        alert: Some("KlammNodeLoginFails"),
+        alert: "KlammNodeLoginFails",
         wording: [
             "1 node cannot log in to other nodes",
             "{} nodes cannot log in to other nodes",
         ],
         count: |findings| findings.count_nodes(|node| !node.logins.failures.is_empty()),
     },
+    // Replacing a voter and growing from one to three both pass through two, so this must not hold up a restart.
+    Rule {
+        check: "voter-count",
+        scope: Scope::Nodes,
+        is_critical: false,
+        alert: "KlammTwoVoters",
+        wording: ["the metadata quorum has two voters, so it tolerates no failure"; 2],
+        count: |findings| usize::from(findings.voter_count == 2),
+    },
     Rule {
         check: "election-waits",
         scope: Scope::Nodes,
         is_critical: true,
-        alert: Some("KlammOfflinePartitions"),
+        alert: "KlammOfflinePartitions",
         wording: [
             "1 leader election is waiting for a broker",
             "{} leader elections are waiting for a broker",
@@ -195,7 +207,7 @@ pub static RULES: &[Rule] = &[
         check: "disk-offline",
         scope: Scope::Nodes,
         is_critical: true,
-        alert: Some("KlammLogDirectoryOffline"),
+        alert: "KlammLogDirectoryOffline",
         wording: [
             "1 log directory is offline",
             "{} log directories are offline",
@@ -206,7 +218,7 @@ pub static RULES: &[Rule] = &[
         check: "node-sick",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: Some("KlammNodeGivesWay"),
+        alert: "KlammNodeGivesWay",
         wording: ["1 node is degraded", "{} nodes are degraded"],
         count: |findings| findings.count_nodes(|node| !node.troubles.is_empty()),
     },
@@ -214,7 +226,7 @@ pub static RULES: &[Rule] = &[
         check: "disk-nearly-full",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: Some("KlammDiskAlmostFull"),
+        alert: "KlammDiskAlmostFull",
         wording: ["1 disk is almost full", "{} disks are almost full"],
         count: |findings| findings.almost_full_directories,
     },
@@ -222,7 +234,7 @@ pub static RULES: &[Rule] = &[
         check: "scrub-overdue",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: Some("KlammScrubOverdue"),
+        alert: "KlammScrubOverdue",
         wording: ["1 scrub is overdue", "{} scrubs are overdue"],
         count: |findings| {
             findings
@@ -237,7 +249,7 @@ pub static RULES: &[Rule] = &[
         check: "certificate-expires",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: Some("KlammCertificateExpires"),
+        alert: "KlammCertificateExpires",
         wording: [
             "1 node has a certificate that expires within 14 days",
             "{} nodes have certificates that expire within 14 days",
@@ -248,7 +260,7 @@ pub static RULES: &[Rule] = &[
         check: "connection-limit",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: Some("KlammConnectionsNearLimit"),
+        alert: "KlammConnectionsNearLimit",
         wording: [
             "1 node is near its connection limit",
             "{} nodes are near their connection limits",
@@ -259,7 +271,7 @@ pub static RULES: &[Rule] = &[
         check: "connector-failed",
         scope: Scope::Services,
         is_critical: true,
-        alert: Some("KlammConnectTaskFailed"),
+        alert: "KlammConnectTaskFailed",
         wording: ["1 connector has failed", "{} connectors have failed"],
         count: |findings| findings.failed_connectors.len(),
     },
@@ -267,7 +279,7 @@ pub static RULES: &[Rule] = &[
         check: "service-fails",
         scope: Scope::Services,
         is_critical: true,
-        alert: Some("KlammServiceFails"),
+        alert: "KlammServiceFails",
         wording: [
             "1 node has a service that cannot run",
             "{} nodes have services that cannot run",
@@ -278,7 +290,7 @@ pub static RULES: &[Rule] = &[
         check: "service-fails",
         scope: Scope::Services,
         is_critical: true,
-        alert: None,
+        alert: "KlammRegistryDown",
         wording: ["the schema registry does not respond"; 2],
         count: |findings| usize::from(findings.registry_error.is_some()),
     },
@@ -286,7 +298,7 @@ pub static RULES: &[Rule] = &[
         check: "service-fails",
         scope: Scope::Services,
         is_critical: true,
-        alert: None,
+        alert: "KlammConnectWorkerDown",
         wording: ["the Connect worker does not respond"; 2],
         count: |findings| usize::from(findings.connect_error.is_some()),
     },

@@ -8,7 +8,8 @@ use axum::http::header::{
     ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
+use klamm_http::exposition::{self, Kind, Page};
 use klamm_http::guard::Guard;
 use klamm_http::server::{Bodies, charge_connection};
 
@@ -169,6 +170,10 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         .node
         .upgrade()
         .ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
+    if head.method == Method::GET && head.uri.path() == "/metrics" {
+        return Ok(metrics());
+    }
+
     let request = Arc::new(request);
     // A node sets this header when it passes a change on to the leader. Such a request is not forwarded again.
     let is_forwarded = head.headers.contains_key("X-Forward");
@@ -199,6 +204,23 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
     answering
         .await
         .unwrap_or_else(|_| Err(Refusal::http(StatusCode::INTERNAL_SERVER_ERROR)))
+}
+
+/// Prometheus needs one series to recognize a registry, so that it can alert when the registry is down.
+fn metrics() -> Response {
+    let mut page = Page::default();
+    page.family(
+        "klamm_registry_build_info",
+        Kind::Gauge,
+        "The version, in a label.",
+    );
+    page.sample(&[("version", env!("CARGO_PKG_VERSION"))], &1);
+    Response {
+        status: StatusCode::OK.as_u16(),
+        content_type: Some(exposition::CONTENT_TYPE),
+        body: page.into_string(),
+        records: Vec::new(),
+    }
 }
 
 fn encode(response: Response) -> axum::response::Response {

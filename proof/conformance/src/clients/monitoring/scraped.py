@@ -86,6 +86,8 @@ CERTIFICATES = "klamm_certificate_expiry_seconds"
 watched.remove(CERTIFICATES)
 # No Connect worker runs here. The tests of change capture read its metrics.
 watched = [name for name in watched if not name.startswith("kafka_connect_")]
+# No standalone registry runs here. The tests of alerts read this metric.
+watched.remove("klamm_registry_build_info")
 # No backup runs here either. The tests of backups read this metric.
 watched.remove("klamm_backup_state")
 # These nodes have no racks. The tests of zones read this metric.
