@@ -49,7 +49,7 @@ pub enum DrillError {
     Obstacles(Vec<String>),
     /// The node's volume is too small for the topics. The number is their size in bytes.
     #[error(
-        "the topics need {0} bytes, but the node's volume does not have that much space to spare"
+        "the topics need {0} bytes, but the drill's temporary volume does not have that much space to spare"
     )]
     NoRoom(u64),
     /// The restore failed.

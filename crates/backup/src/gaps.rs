@@ -57,7 +57,8 @@ pub(crate) fn sentences(store: &Store, gaps: &[Gap]) -> Vec<String> {
     };
 
     let advice = format!(
-        "the backup fails until these gaps are accepted: klamm backup accept --from {location}{key}"
+        "the backup is missing records, and fails until these gaps are accepted: klamm backup accept --from \
+         {location}{key}"
     );
     let mut sentences = abridged(gaps.iter().map(Gap::dated).collect());
     if !gaps.is_empty() {

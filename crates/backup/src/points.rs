@@ -117,7 +117,7 @@ pub(crate) async fn newest(store: &Store) -> Result<Manifest, Error> {
         Some(_) if manifest.is_point => Ok(manifest),
         Some((point, _)) => store.manifest(point).await,
         None => Err(Error::Refused(format!(
-            "the backup is incomplete: its first round has not finished, and {} only records its progress; run the \
+            "the backup is incomplete: its first pass has not finished, and {} only records its progress; run the \
              backup again, or restore what it has with --point {number} --partial",
             format::manifest_key(number)
         ))),
@@ -128,7 +128,7 @@ pub(crate) async fn numbered(store: &Store, number: u64) -> Result<Manifest, Err
     let numbers = store.numbers().await?;
     match numbers.first().zip(numbers.last()) {
         Some((first, last)) if !(first..=last).contains(&&number) => Err(Error::Refused(format!(
-            "there is no {}; the backup has the points {first} to {last}",
+            "there is no {}; the backup has restore points {first} to {last}",
             format::manifest_key(number)
         ))),
         _ => store.manifest(number).await,

@@ -377,7 +377,7 @@ impl Store {
             }
             _ => Err(Error::damaged(
                 format::MARKER,
-                "is not the marker of a backup",
+                "is not a valid backup marker file",
             )),
         }
     }
@@ -529,7 +529,7 @@ impl Store {
 
 /// Refuses `..` and the like, so that no name in a manifest leads out of the backup location.
 fn path(key: &str) -> Result<Path, Error> {
-    Path::parse(key).map_err(|_| Error::damaged(key, "is not the name of an object"))
+    Path::parse(key).map_err(|_| Error::damaged(key, "is not a valid object name"))
 }
 
 /// Runs a check of bytes on a helper thread, beside the requests of this one.

@@ -48,7 +48,7 @@ pub(crate) async fn read(admin: &Admin) -> Result<(Vec<Credential>, Option<Strin
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             "reading them needs an authorizer, and READ on the user resource * or ALTER on the cluster"
         }
-        _ => "this cluster does not expose them",
+        _ => "this cluster does not expose SCRAM credentials",
     };
     Ok((
         names,
@@ -90,8 +90,12 @@ impl Credential {
 
     /// Stores the keys in a cluster. A request may name a user only once, so each credential has its own.
     pub(crate) async fn write(&self, admin: &Admin) -> Result<(), Error> {
-        let unreadable =
-            || Error::Refused(format!("the keys of user {} cannot be read", self.user));
+        let unreadable = || {
+            Error::Refused(format!(
+                "the SCRAM credentials of user {} cannot be read",
+                self.user
+            ))
+        };
         let request = AlterScramKeysRequest {
             credentials: vec![self.upsertion().ok_or_else(unreadable)?],
         };

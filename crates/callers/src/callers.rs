@@ -97,7 +97,7 @@ impl<T: Default> Callers<T> {
         {
             return Err(SettingError::new(
                 PROTOCOL,
-                "callers can only authenticate with SASL_SSL or SASL_PLAINTEXT",
+                "HTTP clients can be authenticated only through a SASL_SSL or SASL_PLAINTEXT listener",
             ));
         }
 

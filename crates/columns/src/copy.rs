@@ -170,16 +170,17 @@ impl Destination {
             ))
             .define(text(
                 ID,
-                "Distinguishes the copy's tables from those of an earlier copy with the same name.",
+                "Identifies this database copy's tables, to distinguish them from those of an earlier copy with the \
+                 same name.",
             ))
             .define(text(
                 HOME,
-                "The source's schema whose tables keep their plain names.",
+                "The source schema whose tables are created in the target without a schema prefix.",
             ))
             .define(
                 Setting::list(STARTS)
                     .default("")
-                    .doc("The tables that were recreated, as TOPIC:TOPIC_ID:OFFSET."),
+                    .doc("The tables that were rebuilt, as TOPIC:TOPIC_ID:OFFSET."),
             )
     }
 
@@ -206,7 +207,9 @@ impl Destination {
             id: config.get(ID)?,
             home: lettered_topic_name(&config.get::<String>(HOME)?),
             starts: starts.ok_or_else(|| {
-                Error::config(format!("an entry of {STARTS} is TOPIC:TOPIC_ID:OFFSET"))
+                Error::config(format!(
+                    "each entry of {STARTS} must have the form TOPIC:TOPIC_ID:OFFSET"
+                ))
             })?,
         }))
     }

@@ -32,7 +32,8 @@ impl Merges {
     pub fn setting() -> Setting {
         Setting::boolean(ENABLED)
             .default("false")
-            .doc("Topics that end in the same name may share their destination without a warning.")
+            .doc("Whether topics whose names end in the same table name may be written to one destination without a \
+                warning.")
     }
 
     /// `template` is the setting that names a topic's table.

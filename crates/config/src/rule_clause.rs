@@ -7,7 +7,7 @@ pub(crate) const PREFIX: &str = "klamm.topic.rule";
 
 settings! { ROWS:
     string "klamm.topic.rule.RULE.CLAUSE" = null, any, cluster_wide, done:
-        "One clause of a rule for topics.";
+        "One clause of a topic rule, which restricts how matching topics may be created or changed.";
 }
 
 /// The row that stands for every clause. The table cannot list them, since users choose their names.

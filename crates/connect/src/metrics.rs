@@ -27,9 +27,9 @@ macro_rules! counters {
 
 counters! {
     Starts Counter "task_startup_attempts_total" "Starts of the task, automatic restarts included.",
-    Failures Counter "task_failures_total" "Times that the task has failed.",
+    Failures Counter "task_failures_total" "Number of task failures.",
     Commits Counter "task_offset_commits_total" "Completed offset commits.",
-    CommitFailures Counter "task_offset_commit_failures_total" "Offset commits of a sink that failed.",
+    CommitFailures Counter "task_offset_commit_failures_total" "Failed offset commits of a sink task.",
     Polled Counter "source_task_source_record_poll_total" "Records polled from the source.",
     Written Counter "source_task_source_record_write_total" "Records acknowledged by the broker.",
     Read Counter "sink_task_sink_record_read_total" "Records consumed.",
@@ -103,7 +103,7 @@ impl Counters {
 
         self.collect_gaps(labels, samples);
         if let Some(lag_ms) = self.source.lag_ms(now_ms()) {
-            let help = "The time since the moment up to which the task has read its database.";
+            let help = "Source lag: how far behind its database the task is, in seconds.";
             samples.gauge(
                 "kafka_connect_source_task_lag_seconds",
                 help,
@@ -114,7 +114,7 @@ impl Counters {
 
         if let Some(count) = *self.waiting_tables.lock() {
             let help =
-                "Tables that cannot be read or written, while the task goes on with the others.";
+                "Tables that cannot be read or written; the task continues with the other tables.";
             samples.gauge(
                 "kafka_connect_task_waiting_tables",
                 help,
@@ -131,7 +131,8 @@ impl Counters {
 
     pub(crate) fn collect_gaps(&self, labels: &[(&str, &str)], samples: &mut Samples) {
         if let Some(gaps) = self.source.gaps() {
-            let help = "Stopped tables, and places where the topics lack changes that nobody has accepted.";
+            let help = "Number of tables whose capture has stopped, plus gaps (changes missing from the topics) that \
+                no operator has accepted.";
             samples.gauge("kafka_connect_source_task_gaps", help, labels, gaps as f64);
         }
     }

@@ -46,11 +46,9 @@ impl Reader for ExecSource {
                     .at_least(1)
                     .doc("Delay before the command runs again."),
             )
-            .define(
-                Setting::string("offset.field")
-                    .optional()
-                    .doc("Field whose last value the command gets as $KLAMM_OFFSET."),
-            )
+            .define(Setting::string("offset.field").optional().doc(
+                "Output field whose most recent value is passed to the command as $KLAMM_OFFSET.",
+            ))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {

@@ -6,7 +6,8 @@
 use klamm_connect_api::config::Harm::{Exposes, Misleads};
 use klamm_connect_api::config::NameRule;
 
-const REMOVE: &str = "remove it if the behaviour in `klamm manual connectors` suits you";
+const REMOVE: &str =
+    "remove the setting if the behaviour described in `klamm manual connectors` is acceptable";
 const REPLACE_FIELD: &str = "use the transform ReplaceField instead";
 const HEADERS: NameRule = NameRule::accepted(&["http.header.*"]);
 const UTC_ONLY: NameRule =
@@ -31,7 +32,8 @@ pub(crate) const NONE: &[NameRule] = &[];
 const JDBC_PARAMETERS: NameRule = NameRule::ignored(
     &["connection.url"],
     Misleads,
-    "its JDBC parameters for the schema or TLS are read only under the class names of Confluent's connectors",
+    "the URL's JDBC parameters for the schema or TLS are supported only under the class names of Confluent's \
+     connectors",
 )
 .unless(|url, _| {
     let is_of_jdbc = |parameter: &str| {
@@ -48,7 +50,7 @@ pub(crate) const SQL_SOURCE: &[NameRule] = &[
     NameRule::ignored(
         &["timestamp.delay.interval.ms"],
         Misleads,
-        "it needs a mode with a timestamp; mode=incrementing misses rows that commit late",
+        "the setting needs a mode with a timestamp; mode=incrementing misses rows that commit late",
     )
     .unless(|value, settings| {
         value == "0"
@@ -59,9 +61,13 @@ pub(crate) const SQL_SOURCE: &[NameRule] = &[
     NameRule::ignored(
         &["table.blacklist", "table.exclude.list"],
         Exposes,
-        "list only the wanted ones in tables",
+        "list only the tables to read in the tables setting",
     ),
-    NameRule::ignored(&["query.suffix"], Exposes, "make it a part of query"),
+    NameRule::ignored(
+        &["query.suffix"],
+        Exposes,
+        "append the suffix to the query setting instead",
+    ),
     NameRule::ignored(
         &[
             "table.whitelist",
@@ -70,12 +76,12 @@ pub(crate) const SQL_SOURCE: &[NameRule] = &[
             "catalog.pattern",
         ],
         Misleads,
-        "list each SCHEMA.TABLE in tables",
+        "list each SCHEMA.TABLE in the tables setting",
     ),
     NameRule::ignored(
         &["timestamp.initial"],
         Misleads,
-        "put the condition into query",
+        "put the condition into the query setting",
     ),
     NameRule::ignored(
         &["numeric.mapping", "numeric.precision.mapping"],
@@ -152,7 +158,7 @@ pub(crate) const DEBEZIUM_JDBC_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["table.name.format"],
         Misleads,
-        "its current name is collection.name.format",
+        "the setting was renamed to collection.name.format",
     ),
     NameRule::ignored(
         &[
@@ -161,7 +167,7 @@ pub(crate) const DEBEZIUM_JDBC_SINK: &[NameRule] = &[
             "column.naming.strategy",
         ],
         Misleads,
-        "it names a Java class; use collection.name.format, or the transform ReplaceField",
+        "the setting specifies a Java class; use collection.name.format, or the ReplaceField transform",
     ),
     NameRule::ignored(
         &["collection.table.format"],
@@ -187,7 +193,7 @@ pub(crate) const OBJECT_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["partition.time.format"],
         Misleads,
-        "Y is the year of the week, which puts the last days of December in the next year; write y",
+        "Y is the week-based year, which puts the last days of December in the next year; use y instead",
     )
     .unless(|pattern, _| {
         let letters: String = pattern.split('\'').step_by(2).collect();
@@ -196,13 +202,13 @@ pub(crate) const OBJECT_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["s3.ssea.name", "s3.sse.*"],
         Exposes,
-        "make that encryption the default of the bucket, and remove the setting",
+        "configure server-side encryption as the bucket's default, and remove the setting",
     ),
     NameRule::ignored(&["format.class"], Misleads, "use format"),
     NameRule::ignored(
         &["s3.bucket.name", "topics.dir"],
         Misleads,
-        "make it a part of store.url",
+        "include the bucket and directory in store.url instead",
     ),
     NameRule::ignored(
         &[

@@ -63,7 +63,7 @@ impl Writer for RedisSink {
             .define(
                 Setting::string("redis.key")
                     .optional()
-                    .doc("${topic}:${key} for hashes and ${topic} for streams, unless set."),
+                    .doc("The Redis key; the default is ${topic}:${key} for hashes and ${topic} for streams."),
             )
             .define(
                 Setting::long("redis.stream.max.length")
@@ -271,7 +271,9 @@ impl RedisSink {
         let answer = match commands.query_async(&mut connection).await {
             Err(error) if has_code(&error, &["WRONGTYPE"]) => {
                 self.checks_types = true;
-                return Err(Error::data(format!("its key holds another type: {error}")));
+                return Err(Error::data(format!(
+                    "its Redis key already holds a value of another type: {error}"
+                )));
             }
             Err(error) if has_code(&error, &FINAL_CODES) => return Err(error).context(failed),
             answer => answer.retriable(failed)?,

@@ -17,7 +17,7 @@ impl TextFormat {
         Setting::string("format")
             .default(default)
             .one_of(&["text", "json"])
-            .doc("Values are text or json.")
+            .doc("The format of record values: text or json.")
     }
 
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {

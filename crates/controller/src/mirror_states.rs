@@ -61,7 +61,7 @@ impl Controller {
                     "topic {topic} is being restored: run its `klamm restore` again, or delete the topic"
                 )),
                 Some(_) => Err(format!(
-                    "topic {topic} is a copy: make it writable with `klamm mirror promote`"
+                    "topic {topic} is a read-only mirror: make it writable with `klamm mirror promote`"
                 )),
                 None => Ok(()),
             };

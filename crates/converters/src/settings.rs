@@ -104,17 +104,17 @@ pub(crate) fn common() -> ConfigDef {
         flag(
             "id.compatibility.strict",
             true,
-            "Whether the schema with that id must be able to read the data.",
+            "Whether the schema selected by use.schema.id must be able to read the data.",
         ),
         word(
             "subject.name.strategy.fallback.type",
             &["TOPIC", "RECORD", "TOPIC_RECORD", "NONE"],
         )
-        .doc("The subject of a topic without an association."),
+        .doc("The subject name strategy for a topic that has no subject associated with it in the registry."),
         // The registry takes `-` for any cluster.
         Setting::string("subject.name.strategy.kafka.cluster.id")
             .default("-")
-            .doc("The cluster whose associations apply."),
+            .doc("The id of the Kafka cluster whose topic-to-subject associations apply."),
         flag(
             "ignore.default.for.nullables",
             false,

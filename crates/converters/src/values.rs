@@ -107,8 +107,10 @@ pub(crate) fn integer(schema: Option<&Schema>, value: &Value) -> Result<i64, Str
     match (schema.and_then(Schema::name), value.as_ms()) {
         (Some(DATE), Some(ms)) if ms % DAY_MS == 0 => Ok(ms / DAY_MS),
         (Some(TIME), Some(ms @ 0..=DAY_MS)) | (Some(TIMESTAMP), Some(ms)) => Ok(ms),
-        (Some(DATE), Some(_)) => Err("a date has a time of day".to_owned()),
-        (Some(TIME), Some(_)) => Err("a time is not within a day".to_owned()),
+        (Some(DATE), Some(_)) => Err("a Connect Date value must not have a time of day".to_owned()),
+        (Some(TIME), Some(_)) => {
+            Err("a Connect Time value must be between 0 and 24 hours".to_owned())
+        }
         _ => value.as_i64().ok_or_else(|| mismatch("an integer", value)),
     }
 }

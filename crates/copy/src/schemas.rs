@@ -96,7 +96,7 @@ impl Schemas {
                 (None, false) => Ok(Self::WithoutRegistry(cluster)),
                 (Some(id), true) => {
                     notify(&format!(
-                        "the records name schema {id}, and {cluster} has no known registry; they keep their ids, \
+                        "the records reference schema {id}, and {cluster} has no known registry; they keep their ids, \
                          and no subject is registered for {}",
                         destination.topic
                     ));
@@ -143,7 +143,7 @@ impl Schemas {
             let what = || cannot_carry(&format!("schema {id}"));
             let found = if_found(from.schema(id).await).context(what)?;
             found
-                .ok_or("the source's registry lacks it, or you lack DESCRIBE on its subject")
+                .ok_or("the source's registry does not have the schema, or you lack DESCRIBE on its subject")
                 .context(what)?;
         }
 
@@ -429,7 +429,7 @@ impl Carrier {
             named.max_by_key(|(subject, _)| (*subject == usual, self.renamed(subject) != *subject));
 
         let (subject, version) = best.ok_or_else(|| {
-            RegistryError::Schema("no subject that is visible to you has it".to_owned())
+            RegistryError::Schema("no subject that you can access contains the schema".to_owned())
         })?;
         self.from.version(subject, version as i32).await
     }
@@ -576,7 +576,7 @@ fn cannot_carry(what: &str) -> String {
 
 fn lacks_registry(id: SchemaId, cluster: &str) -> Error {
     Error::Failed(format!(
-        "the records name schema {id}, which means something else in another cluster, and {cluster} has no known \
+        "the records reference schema {id}, but schema ids differ between clusters, and {cluster} has no known \
          registry; specify it, or copy the bytes as they are with --no-schemas"
     ))
 }

@@ -229,7 +229,7 @@ impl Target {
                 && theirs != ours
             {
                 self.differences.push(format!(
-                    "{name} has {setting}={ours} and the source {theirs}, so it may not retain the same records"
+                    "{name} has {setting}={ours} but the source has {theirs}, so it may not retain the same records"
                 ));
             }
         }

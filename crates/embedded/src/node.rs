@@ -175,7 +175,10 @@ impl Node {
             .is_some_and(|observer| unfenced_brokers(observer) < count)
         {
             if Instant::now() > deadline {
-                return Err(failure(self.id, "it does not see all other brokers"));
+                return Err(failure(
+                    self.id,
+                    "it has not seen all other brokers become active",
+                ));
             }
             std::thread::sleep(Duration::from_millis(1));
         }

@@ -257,7 +257,8 @@ impl Progress {
     pub(super) fn diverged(&self, route: &Route, source_end: i64, copy_end: i64) {
         let problem = format!(
             "diverged: the source has lost records that the copy has (the source ends at {source_end}, the copy at \
-             {copy_end}); promote the copy, or set {FOLLOW_TRUNCATION}=true to save its tail and follow the source"
+             {copy_end}); promote the copy, or set {FOLLOW_TRUNCATION}=true to save the diverged records in a separate \
+             topic and follow the source"
         );
         tracing::warn!("{}: {} has {problem}", self.flow, route.name());
 

@@ -141,10 +141,15 @@ impl Fault {
                 format!("clients do not send {api} to a broker")
             }
             (_, Some(api @ (ApiKey::SaslHandshake | ApiKey::SaslAuthenticate))) => {
-                format!("{api} is part of authentication, and faults apply only to later requests")
+                format!(
+                    "faults cannot be injected into {api}, which is part of authentication; choose a request that \
+                    is sent after it"
+                )
             }
             (Effect::Error(_), Some(api)) if !responses::can_fail(api) => {
-                format!("{api} cannot be given an error; it can be delayed, lost or disconnected")
+                format!(
+                    "an error cannot be injected into {api}; delay it, lose its response or disconnect instead"
+                )
             }
             (_, Some(api)) if self.topic.is_some() && !topics::are_named_by(api) => {
                 format!("a fault for {api} cannot be limited to a topic; use a client id instead")

@@ -77,6 +77,6 @@ impl<T: Send + 'static> Job<T> {
     pub(crate) async fn outcome(&mut self) -> Result<T, Error> {
         (&mut self.0)
             .await
-            .context("the work on a table ended without a result")
+            .context("a background job on the table ended unexpectedly")
     }
 }

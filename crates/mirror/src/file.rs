@@ -244,7 +244,7 @@ impl MirrorFile {
         match ignored.strip_suffix(".blacklist") {
             Some(filter) => format!("since Kafka 4.0 its name is {filter}.exclude"),
             None if self.behind_flow(ignored).is_some() => "check its spelling".to_owned(),
-            None => "check its spelling, or put ALIAS. or SOURCE->TARGET. before it".to_owned(),
+            None => "check its spelling, or prefix it with ALIAS. or SOURCE->TARGET.".to_owned(),
         }
     }
 

@@ -163,7 +163,9 @@ impl Flow {
             return Some("is internal".to_owned());
         }
         if let Some(alias) = self.policy.cycle(topic, &self.source, &self.target) {
-            return Some(format!("came from {alias}, so a copy would go in a circle"));
+            return Some(format!(
+                "came from {alias}, so mirroring it would create a replication cycle"
+            ));
         }
 
         let is_exempt =

@@ -132,7 +132,11 @@ impl Sensor {
                 self.total.sum,
                 recent.sum,
             ),
-            Metric::RecordAge => times("record_age", "The age of records when they are fetched."),
+            Metric::RecordAge => times(
+                "record_age",
+                "The age of records when they are fetched from the source \
+                cluster.",
+            ),
             Metric::CheckpointLatency => {
                 times("checkpoint_latency", "The time to write a checkpoint.")
             }
@@ -146,7 +150,7 @@ impl Sensor {
                 ),
                 times(
                     "replication_latency",
-                    "The age of records when the target has them.",
+                    "The age of records when the target cluster acknowledges them.",
                 ),
             ]
             .concat(),

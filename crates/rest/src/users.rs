@@ -62,10 +62,11 @@ impl Users {
 
         match (config.has_logins, own) {
             (None, Some(name)) => {
-                let choice = "set it to none to give its permissions to everyone, or to callers";
+                let choice = "set it to none to let all HTTP clients use these credentials, or to callers to make each \
+                    client authenticate";
                 Err(SettingError::new(
                     AUTHENTICATION,
-                    format!("client.{name} is the proxy's own login; {choice}"),
+                    format!("client.{name} holds the proxy's own credentials; {choice}"),
                 ))
             }
             (has_logins, _) if has_logins.unwrap_or(has_sasl) => {

@@ -273,7 +273,7 @@ async fn a_port_never_lends_a_login_by_accident() {
         ("client.security.protocol", "SASL_PLAINTEXT"),
         ("client.sasl.username", "proxy"),
     ];
-    assert!(start(&own).await.contains("the proxy's own login"));
+    assert!(start(&own).await.contains("the proxy's own credentials"));
     assert!(
         start(&[("klamm.authentication", "callers")])
             .await

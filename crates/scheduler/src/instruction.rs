@@ -116,7 +116,7 @@ fn cancelled_id<'r>(headers: &'r Headers, value: &'r [u8]) -> Result<&'r [u8], &
         Some(_) => Err("is neither empty, true, nor the record's klamm-schedule-id"),
         None if is_flag => Err("also requires the header klamm-schedule-id"),
         None if value == b"0" || value.eq_ignore_ascii_case(b"false") => {
-            Err("cancels nothing; leave the header out")
+            Err("does not cancel any record; omit the header")
         }
         None => Ok(value),
     }

@@ -101,7 +101,7 @@ fn page(schedule: &Schedule) -> String {
     page.family(
         "klamm_schedule_state",
         Kind::Gauge,
-        "1 for the state of an inbox.",
+        "1 for the current state of a scheduler's inbox topic, and 0 for the other states.",
     );
     for state in State::ALL {
         page.sample(
@@ -114,22 +114,22 @@ fn page(schedule: &Schedule) -> String {
     let gauges = [
         (
             "klamm_schedule_pending_records",
-            "Records that wait for their delivery.",
+            "Delayed records that are waiting for delivery.",
             schedule.pending as f64,
         ),
         (
             "klamm_schedule_lateness_seconds",
-            "For how long the first pending record is overdue.",
+            "How long the earliest pending record has been overdue.",
             seconds(schedule.lateness_ms),
         ),
         (
             "klamm_schedule_unread_seconds",
-            "The age of the oldest unread record of the inbox.",
+            "Age of the oldest record in the inbox topic that no scheduler has read.",
             seconds(schedule.unread_age_ms),
         ),
         (
             "klamm_schedule_schedulers",
-            "The schedulers that serve the inbox.",
+            "Number of schedulers that serve the inbox topic.",
             schedule.schedulers as f64,
         ),
     ];
@@ -141,22 +141,22 @@ fn page(schedule: &Schedule) -> String {
     let counters = [
         (
             "klamm_schedule_delivered_total",
-            "Records that went to the target.",
+            "Delayed records that were delivered to the target topic.",
             schedule.delivered,
         ),
         (
             "klamm_schedule_cancelled_total",
-            "Records that were cancelled or replaced.",
+            "Delayed records that were cancelled or replaced.",
             schedule.cancelled + schedule.replaced,
         ),
         (
             "klamm_schedule_missed_cancellations_total",
-            "Cancellations that found no record.",
+            "Cancellations that matched no pending record.",
             schedule.missed_cancellations,
         ),
         (
             "klamm_schedule_dead_letters_total",
-            "Records that went to the dead letters.",
+            "Delayed records that were written to the dead-letter topic.",
             schedule.dead_letters,
         ),
     ];

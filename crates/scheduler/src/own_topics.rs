@@ -60,9 +60,11 @@ pub(crate) async fn look_up(board: &Board, admin: &Admin) -> Result<(), AdminErr
         }
     }
 
-    let problem = found
-        .first_obstacle()
-        .map(|reason| format!("the records of an inbox partition are on hold, because {reason}"));
+    let problem = found.first_obstacle().map(|reason| {
+        format!(
+            "the delayed records in a partition of the inbox topic are on hold, because {reason}"
+        )
+    });
     board.set_problem(Cause::OwnTopics, problem);
 
     let mut notes = board.notes();

@@ -35,7 +35,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         let inbox = inbox.name();
         let earlier = &other.target;
         return Err(Error::Obstacles(vec![format!(
-            "the inbox {inbox} belongs to {earlier}, not to {target}"
+            "the inbox topic {inbox} delivers to {earlier}, not to {target}"
         )]));
     }
 
@@ -76,7 +76,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
             // A task whose totals were lost cannot recognize repeats, so a rewind would deliver its records again.
             if stored.is_none() && schedules::was_served(admin, inbox, partition.partition).await? {
                 tracing::warn!(
-                    "a scheduler has read {partition}, but its totals are missing; continuing from the group's \
+                    "a scheduler has read {partition}, but its stored progress is missing; continuing from the group's \
                      offset {}, which skips any unread records below it",
                     committed.offset
                 );

@@ -75,7 +75,7 @@ impl Processor<Bytes, Bytes> for Task {
         let target = &self.board.config.target;
         if !earlier.is_empty() && earlier != target {
             return Err(ProcessError::other(format!(
-                "the inbox belongs to {earlier}, not to {target}"
+                "the inbox topic delivers to {earlier}, not to {target}"
             )));
         }
 

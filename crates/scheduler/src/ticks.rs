@@ -156,7 +156,8 @@ fn report(board: &Board, error: Option<&dyn std::error::Error>) {
         Cause::Ticks,
         error.map(|error| {
             format!(
-                "deliveries are stalled, because a clock tick cannot be written to the inbox: {error}"
+                "deliveries are stalled, because the scheduler cannot write its periodic time marker to the inbox \
+                 topic: {error}"
             )
         }),
     );

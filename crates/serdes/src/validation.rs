@@ -205,7 +205,9 @@ fn fits(parsed: &Parsed, bytes: &[u8]) -> Result<(), String> {
                     .map_err(|error| format!("it is not JSON: {error}"))?,
             )
         }
-        Parsed::Protobuf(_) => Err("a Protobuf record is checked by its message".to_owned()),
+        Parsed::Protobuf(_) => {
+            Err("a Protobuf record must be validated against a specific message type".to_owned())
+        }
     }
 }
 

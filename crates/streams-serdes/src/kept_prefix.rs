@@ -65,7 +65,7 @@ impl KeptPrefix {
         }
         if *self.0.get_or_init(|| keys.prefix.clone()) != keys.prefix {
             return Err(SerdeError::Unwritable(
-                "keys of this schema were stored under two schema ids, and one Registry keeps only one of \
+                "keys of this schema were stored under two schema ids, but a Registry instance tracks only one of \
                  them; give each application its own Registry"
                     .to_owned(),
             ));

@@ -64,7 +64,7 @@ pub enum StreamsError {
         topic: String,
     },
     /// This version cannot go on with the state that an earlier one has left.
-    #[error("this version cannot take over store {store}: {reason}")]
+    #[error("this application version cannot reuse the existing data of store {store}: {reason}")]
     #[non_exhaustive]
     IncompatibleStore {
         /// The store.

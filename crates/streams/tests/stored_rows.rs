@@ -287,7 +287,10 @@ async fn without_evidence_a_changed_key_fails_at_its_first_record_despite_the_ha
             .await?
             .unwrap_err()
             .to_string();
-        assert!(error.contains("cannot take over store store"), "{error}");
+        assert!(
+            error.contains("cannot reuse the existing data of store store"),
+            "{error}"
+        );
 
         let old = site.start(count_by(&site, customer), &[]).await?;
         assert_eq!(site.results(1).await?, ["2"], "{writer:?}");

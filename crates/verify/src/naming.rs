@@ -73,7 +73,7 @@ fn sentence(plan: &Plan, source: &KeyRows, copy: &KeyRows) -> Option<String> {
         [_, 0] => "the copy lacks this row".to_owned(),
         [0, _] => "only the copy has this row".to_owned(),
         [own, copied] if own != copied => {
-            format!("the source has {own} of this row, and the copy {copied}")
+            format!("the source has {own} instance(s) of this row, but the copy has {copied}")
         }
         _ => changed_columns(plan, &source.last, &copy.last)?,
     };

@@ -285,7 +285,7 @@ fn notes(
     paired: &[usize],
 ) -> Vec<String> {
     let Some(copied) = copied else {
-        return vec!["the copy has no such table, which counts as an empty one".to_owned()];
+        return vec!["the copy has no such table, so it is compared as an empty table".to_owned()];
     };
 
     let lacking = compared
@@ -294,7 +294,7 @@ fn notes(
         .filter(|(_, place)| place.is_none());
     let lacking = lacking.map(|(column, _)| {
         format!(
-            "the copy has no column {}, which counts as NULL",
+            "the copy has no column {}, so it is compared as NULL",
             column.name
         )
     });

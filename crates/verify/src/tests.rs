@@ -173,7 +173,7 @@ fn changed_missing_extra_and_doubled_rows_are_named() {
         "id=2: n is 20 in the source and 21 in the copy",
         "id=3: the copy lacks this row",
         "id=4: only the copy has this row",
-        "id=5: the source has 1 of this row, and the copy 2",
+        "id=5: the source has 1 instance(s) of this row, but the copy has 2",
     ];
     assert_eq!(found.named, named);
     assert_eq!([found.changed, found.missing, found.extra], [1, 1, 2]);
@@ -192,7 +192,7 @@ fn a_table_without_a_key_needs_each_row_as_often() {
     );
     assert_eq!(
         found.named,
-        ["id=1, n=1: the source has 2 of this row, and the copy 1"]
+        ["id=1, n=1: the source has 2 instance(s) of this row, but the copy has 1"]
     );
     assert_eq!(found.condition, None);
 }

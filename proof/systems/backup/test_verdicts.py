@@ -30,7 +30,7 @@ class Verdicts(Case):
         self.start("node", rights)
         self.sh("klamm topic create seen; klamm topic create hidden")
         self.sh("klamm acl add --deny ANONYMOUS --operation all --topic hidden")
-        said = until(lambda: self.sh(f"{ONCE} 2>&1", None), lambda said: "topic hidden is left out" in said)
+        said = until(lambda: self.sh(f"{ONCE} 2>&1", None), lambda said: "topic hidden is not backed up" in said)
         self.sh("klamm backup status", 1)
         self.sh(f"{ONCE} {re.search(r'add (--exclude hidden)', said)[1]}; {ONCE}; klamm backup status")
 

@@ -352,7 +352,7 @@ class Capture(Case):
             CREATE TABLE pay_all PARTITION OF pay DEFAULT; INSERT INTO pay VALUES (1, 'secret')""")
         settings = capture(self.db, "pay.*") | DEBEZIUM | {"slot.name": "klamm_pay", "publication.name": "pay"}
         self.worker.put("pay", settings, {"column.mask.with.1.chars": "public.pay.card"})
-        self.halts("pay", "would have it as public.pay_all.card")
+        self.halts("pay", "would expose it as public.pay_all.card")
         self.worker.put("pay", settings, {"column.mask.with.1.chars": "public.pay.*card"})
         becomes(lambda: [it["after"]["card"] for it in self.broker.events("db.public.pay_all")], ["*"])
 

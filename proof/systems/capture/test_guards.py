@@ -242,7 +242,7 @@ class Guards:
             self.request_snapshot("cleared", {})
             self.has("cleared", [1, 2, 3])
             self.worker.shows("cleared", f"its topic {self.topic('cleared')} was deleted")
-            self.assertIn("Bring the copies up to date", self.status("cleared"))
+            self.assertIn("Bring the downstream systems up to date", self.status("cleared"))
 
         def forget_position(self, name: str) -> None:
             self.worker.rest("DELETE", f"/{name}/offsets")

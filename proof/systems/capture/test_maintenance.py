@@ -71,7 +71,7 @@ class OfMariaDb(Maintained):
         alter("ADD active int DEFAULT 1", 4)
         becomes(lambda: self.alarms("percona"), ["users"])
         alter("ADD UNIQUE (n)", 5)
-        self.worker.shows("percona", "leaves out the rows that violate")
+        self.worker.shows("percona", "drops the rows that violate")
         self.assertNotIn("hush", self.published("percona"))
 
     def test_the_statements_of_gh_ost_are_no_gap_although_the_task_restarts_between_them(self) -> None:

@@ -190,7 +190,7 @@ class OfRows(Verified):
         status, output = copy.verify("--repair")
         self.assertEqual(status, 0, output)
         self.assertIn("name='b': only the copy has this row", output)
-        self.assertIn("n=1: the source has 2 of this row, and the copy 1", output)
+        self.assertIn("n=1: the source has 2 instance(s) of this row, but the copy has 1", output)
         self.assertIn("copying the rows that differ of public.few", output)
         for query in ["SELECT * FROM keyed", "SELECT * FROM few", "SELECT n FROM bag ORDER BY n"]:
             self.assertEqual(target.sql(query), source.sql(query))

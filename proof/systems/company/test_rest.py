@@ -59,7 +59,7 @@ class Rest(unittest.TestCase):
         for key, warnings in [("text", 0), ({"b": 1, "a": 2}, 1), ({"c": 3}, 1)]:
             body = {"key_schema": "{}", "value_schema": "{}", "records": [{"key": key, "value": 1}]}
             requests.post(f"{self.url}/topics/keys", json.dumps(body), headers=media).raise_for_status()
-            self.assertEqual(self.stage.log("dev").count("Confluent's proxy can reorder"), warnings)
+            self.assertEqual(self.stage.log("dev").count("Confluent's proxy may reorder"), warnings)
 
     def test_confluents_serdes_agree_in_both_directions(self):
         method = api_pb2.Method(name="m", request_streaming=True)

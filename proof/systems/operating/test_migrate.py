@@ -92,7 +92,7 @@ class Migration(Case):
         began = time.monotonic()
         said = self.sh(names + finish)
         print(f"finish took {time.monotonic() - began:.1f} s:\n{said}")
-        for part in ["Compared 6000 records", "The new cluster has all of it.", "cannot be read: shop"]:
+        for part in ["Compared 6000 records", "The new cluster has all the compared data.", "cannot be read: shop"]:
             self.assertIn(part, said)
         self.assertEqual(copying.wait(60), 0)
 

@@ -52,7 +52,7 @@ class Switches(Case):
         write(old, "orders", ["not fenced yet"])
         self.sh(refusal.splitlines()[-1])
         said = self.sh(f"klamm migrate finish {both} 2>&1")
-        self.assertRegex(said, r"(?s)copied again.*users.*has all of it.*start the clients")
+        self.assertRegex(said, r"(?s)copied again.*users.*has all the compared data.*start the clients")
         self.assertEqual(set(values(new, "users")), {"kept", "filler"})
         self.assertEqual(values(new, "again"), ["second life"])
         self.assertEqual([value for *_, value in read(new, "orders", group="billing")], ["kept", "not fenced yet"])

@@ -229,5 +229,5 @@ class Rules(Case):
         self.assertNotIn("small", self.sh("klamm topic list"))
 
         self.set_rule({"except": "wide"})
-        self.assertIn("to be set after the move", self.sh(f"klamm migrate {both} --execute --once"))
+        self.assertIn("to be set after the migration", self.sh(f"klamm migrate {both} --execute --once"))
         self.assertIn("wide", self.sh("klamm topic list"))

@@ -161,7 +161,7 @@ class Status(Case):
         self.schedule(Job("later", {DELAY: 0}))
         self.scheduler()
         self.delivers("later")
-        self.reports("up to 1 records were deleted")
+        self.reports("up to 1 delayed records were lost")
 
     def test_a_deleted_changelog_is_reported(self):
         self.start()

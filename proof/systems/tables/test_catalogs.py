@@ -174,7 +174,7 @@ class Catalogs(unittest.TestCase):
         old.manage_snapshots().create_tag(second.snapshot_id, "brief", max_ref_age_ms=1).commit()
         old.transaction().set_properties({"history.expire.max-snapshot-age-ms": "1"}).commit_transaction()
         becomes(lambda: (sorted(old.refresh().refs()), len(old.snapshots())), (["kept", "main"], 2))
-        until(lambda: "keeps its unused schemas" in dev.process.log())
+        until(lambda: "cannot remove the unused schemas" in dev.process.log())
         self.assertEqual(dev.status("old")["warnings"], [])
 
     def test_a_token_that_expires_early_is_fetched_again_also_after_its_server_was_away(self):

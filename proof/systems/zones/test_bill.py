@@ -34,7 +34,7 @@ class Bill(unittest.TestCase):
         print(before)
         self.assertRegex(before, rf"clicks +[\d.]+ +{RELAY}=true")
         self.assertRegex(before, r"clicks +[\d.]+ +client.rack on its consumers.* \(an estimate\)")
-        self.assertRegex(before, r"orders +0.00 +relaying it would not pay")
+        self.assertRegex(before, r"orders +0.00 +relaying it through the object store would not pay")
         promised = float(re.search(rf"clicks +([\d.]+) +{RELAY}", before)[1])
 
         run("sh", "-c", relay, environment=environment)

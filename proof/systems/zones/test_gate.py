@@ -59,7 +59,7 @@ class Gate(Case):
                 while True:
                     producer.produce("clicks", LARGE[:100_000])
             producer.poll(0)
-            return "relay replication is slowing down a producer" in self.nodes[0].log()
+            return "through the object store is slowing down a producer" in self.nodes[0].log()
 
         until(fill_queue, seconds=120, what="the leader's verdict", pause=0.1)
         self.assertGreater(self.relayed_bytes(), 0)

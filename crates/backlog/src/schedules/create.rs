@@ -220,8 +220,8 @@ async fn announce_growth(admin: &Admin, inbox: &Inbox, before: i32) -> Option<St
     let is_empty = ends.is_ok_and(|ends| ends.values().all(|end| *end == 0));
     (!is_empty && !stored.contains_key(&(before - 1))).then(|| {
         format!(
-            "no scheduler has read {} while it had {before} partitions, so a keyed replacement may miss a record \
-             that is already in it; cancel such a record first",
+            "no scheduler has read {} while it had {before} partitions, so a new record may fail to replace a pending \
+             record with the same key; cancel the pending record first",
             inbox.name()
         )
     })
@@ -284,7 +284,8 @@ pub fn check<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, Vec<String
                 None => faults.push(format!("the topic {changelog} is missing")),
                 Some(count) if count != partitions => {
                     faults.push(format!(
-                        "{changelog} has {count} partitions, but the inbox has {partitions}"
+                        "changelog topic {changelog} has {count} partitions, but the scheduler's inbox topic has \
+                         {partitions}"
                     ));
                 }
                 Some(_) => {}
@@ -314,12 +315,12 @@ pub fn check_names(target: &str, inbox: &Inbox) -> Result<(), Error> {
         .any(|name| name == target)
     {
         return obstacle(format!(
-            "{target} belongs to the inbox, and cannot be its target"
+            "{target} is one of the scheduler's own topics, so delayed records cannot be delivered to it"
         ));
     }
     if let Some(usual) = inbox.usual_target().filter(|usual| *usual != target) {
         return obstacle(format!(
-            "{} is the inbox name for {usual}, so it cannot be the inbox of {target}",
+            "the inbox name {} is reserved for delayed records of {usual}, so it cannot be used for {target}",
             inbox.name()
         ));
     }
@@ -331,7 +332,7 @@ pub fn check_names(target: &str, inbox: &Inbox) -> Result<(), Error> {
     }
     if target.starts_with("__") {
         return obstacle(format!(
-            "{target} is an internal topic, and cannot be a target"
+            "{target} is an internal topic, so delayed records cannot be delivered to it"
         ));
     }
     Ok(())

@@ -187,13 +187,15 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
 
         // Without the age, a scheduler that has stopped reading would look healthy.
         if is_age_unknown {
-            let problem = "the age of the unread records is unknown; the Read permission on the inbox may be missing";
+            let problem = "the age of the unread records is unknown; the Read permission on the inbox topic may be \
+                missing";
             schedule.problems.push(problem.to_owned());
         }
         if is_loss_recent {
             let lost = schedule.lost;
             schedule.problems.push(format!(
-                "up to {lost} records were deleted from the inbox or its state, or skipped, before their delivery"
+                "up to {lost} delayed records were lost before delivery: they were skipped, or deleted from the \
+                 scheduler's inbox topic or changelog"
             ));
         }
         Ok(schedule)

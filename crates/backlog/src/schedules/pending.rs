@@ -45,7 +45,7 @@ impl FromStr for Position {
         };
         text.split_once('-')
             .and_then(read)
-            .ok_or("an entry is three numbers, such as 0-1790000000000-17")
+            .ok_or("a pending record is identified by three numbers, such as 0-1790000000000-17")
     }
 }
 

@@ -82,7 +82,7 @@ impl Extent {
     pub(crate) fn compare(&self, key: &str, found: Result<u32, BatchError>) -> Result<(), Error> {
         let fault = match found {
             Ok(crc) if crc == self.crc => return Ok(()),
-            Ok(_) => "the checksum of their offsets is wrong".to_owned(),
+            Ok(_) => "the checksum of the batches' offsets does not match".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(Error::damaged(

@@ -90,8 +90,8 @@ impl Group {
         }
         let Some(unnamed) = &self.unnamed_finished else {
             return Some(format!(
-                "share group {name} will receive all records again, starting at its first unfinished one, because \
-                 the release that wrote this restore point stored only that offset"
+                "share group {name} will receive all records again, starting at its first unacknowledged one, because \
+                 the Klamm release that wrote this restore point stored only that offset"
             ));
         };
 
@@ -105,7 +105,7 @@ impl Group {
             "the backed-up cluster reported"
         };
         (count > 0).then(|| {
-            format!("share group {name} will receive up to {count} finished records again, because {cause} only \
+            format!("share group {name} will receive up to {count} acknowledged records again, because {cause} only \
                 start offsets")
         })
     }
@@ -171,7 +171,7 @@ mod tests {
             group
                 .repeats("w", false)
                 .unwrap()
-                .contains("up to 92 finished")
+                .contains("up to 92 acknowledged")
         );
     }
 }

@@ -200,7 +200,7 @@ impl Restore {
                 let end_offset = ends[piece.span];
                 let unreadable = |error| {
                     Error::Refused(format!(
-                        "a batch after offset {end_offset} cannot be cut at the time: {error}"
+                        "a batch after offset {end_offset} cannot be truncated at the requested restore time: {error}"
                     ))
                 };
                 let (batches, end, is_cut) =

@@ -137,8 +137,8 @@ impl Restore {
             match stored.get(&partition).map(PartitionState::carried) {
                 Some(found) if found == wanted => {}
                 Some(found) => differences.push(format!(
-                    "share group {name} has a different state in {partition}, and would receive {} finished records \
-                     again",
+                    "share group {name} has a different state in {partition}, and would receive {} acknowledged \
+                     records again",
                     wanted.count_repeated_by(&found)
                 )),
                 None => differences.push(format!("share group {name} has no state in {partition}")),

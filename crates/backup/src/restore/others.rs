@@ -106,7 +106,9 @@ impl Restore {
                 existing.user == *user
                     && (existing.mechanism == credential.mechanism || !is_restored(existing))
             }) {
-                warnings.insert(format!("user {user} exists, and keeps its password"));
+                warnings.insert(format!(
+                    "user {user} exists, so its password is not restored"
+                ));
             } else if keeps_rights {
                 warnings.insert(format!(
                     "user {user} has since been deleted, and is not restored; --old-rights restores it"

@@ -212,7 +212,8 @@ impl Source {
             let taken = format_time(self.manifest.taken_ms);
             let names = crate::cluster::abridged(ending).join(", ");
             self.warnings.push(format!(
-                "the next restore point does not continue these partitions, so they end at {taken}: {names}"
+                "the next restore point has no continuation of these partitions, so they are restored only up to \
+                 {taken}: {names}"
             ));
         }
         self

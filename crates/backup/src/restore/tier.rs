@@ -226,7 +226,9 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
     let is_outside =
         |offsets: Range<i64>| offsets.start < span.offsets.start || offsets.end > span.offsets.end;
     let lost = unfinished.filter(|folder| offsets_of(folder).is_some_and(is_outside));
-    warnings.extend(lost.map(|folder| format!("{folder} is incomplete, and is skipped")));
+    warnings.extend(
+        lost.map(|folder| format!("{folder} in tiered storage is incomplete, and is skipped")),
+    );
     Ok(span)
 }
 

@@ -241,7 +241,10 @@ impl Cursor {
             self.begin_anew(ids)
         } else {
             self.diverge(
-                &format!("it has different records at offset {}", last.offset),
+                &format!(
+                    "the partition now has different records at offset {}",
+                    last.offset
+                ),
                 ids,
             )
         }

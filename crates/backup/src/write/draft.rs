@@ -168,7 +168,7 @@ impl Manifest {
         let what = if is_made_again {
             "was deleted and recreated"
         } else {
-            "is gone, or no longer selected"
+            "has been deleted, or is no longer selected for backup"
         };
         // No point has a topic that was first seen after the last one.
         let Some((point, _)) = self

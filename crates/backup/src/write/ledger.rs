@@ -191,7 +191,7 @@ impl Ledger {
                 .await?;
             self.check_own(&winner)?;
             return Err(Error::Store(format!(
-                "an earlier attempt has written {key} after all"
+                "an earlier attempt that seemed to have failed has already written {key}"
             )));
         }
 

@@ -150,7 +150,7 @@ fn describe_lifted_exclusions(stored: &Policy, next: &Selection) -> Result<Optio
     }
 
     Ok(Some(format!(
-        "These are no longer excluded, and their records may enter the backup: {}.",
+        "These topics are no longer excluded, and their records may now be backed up: {}.",
         lifted.join(", ")
     )))
 }
@@ -316,7 +316,7 @@ mod tests {
             ..week.clone()
         };
         assert!(
-            consequences(&last, &week, &other).unwrap()[0].ends_with("enter the backup: ^tmp.")
+            consequences(&last, &week, &other).unwrap()[0].ends_with("now be backed up: ^tmp.")
         );
         let only_a = Policy {
             included: vec!["a".to_owned()],

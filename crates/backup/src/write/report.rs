@@ -110,7 +110,7 @@ impl Backup {
 
         let report_failure = match timeout(REPORT_PATIENCE, publish(&report, &self.admin)).await {
             Ok(outcome) => outcome.err().map(|error| error.to_string()),
-            Err(_) => Some("the cluster does not respond".to_owned()),
+            Err(_) => Some("the cluster is not responding".to_owned()),
         };
         if let Some(reason) = &report_failure
             && report_failure != self.report_failure

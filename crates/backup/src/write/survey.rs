@@ -238,7 +238,7 @@ async fn check_rights(
     if unlisted.contains(TRANSACTIONS_TOPIC) && !cut::sees_all_transactions(admin).await? {
         draft
             .committing
-            .push("each transactional id that this user may not describe".to_owned());
+            .push("each transactional id that this user is not authorized to describe".to_owned());
     }
 
     unlisted.retain(|name| {
@@ -271,7 +271,8 @@ async fn check_rights(
 
     let sentence = |(name, _)| {
         format!(
-            "topic {name} is left out: this user may not describe it; allow that, or add --exclude {name}{stored}"
+            "topic {name} is not backed up: this user is not authorized to describe it; grant DESCRIBE on it, or add \
+             --exclude {name}{stored}"
         )
     };
     draft

@@ -45,7 +45,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let mut family = page.family(
         "klamm_backup_state",
         Kind::Gauge,
-        "1 for the state of a backup.",
+        "1 for the backup's current state, and 0 for the other states.",
     );
     for (location, report) in &reports.by_location {
         for state in Verdict::ALL {
@@ -54,7 +54,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         }
     }
 
-    let help = "The time of a backup's newest whole restore point, in seconds since 1970.";
+    let help = "Time of a backup's newest complete restore point, in seconds since 1970.";
     let mut family = page.family("klamm_backup_whole_point_seconds", Kind::Gauge, help);
     for (location, report) in &reports.by_location {
         // A report of an earlier release lacks `whole_point_ms`. Its newest point is whole if it names no problem.

@@ -14,21 +14,21 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let status = node.balancer().lock().clone().unwrap_or_default();
     page.gauge(
         "klamm_balancer_steps_left",
-        "Steps that the balancer's plan has left.",
+        "Steps remaining in the balancer's current plan.",
         status.steps_left,
     );
     page.gauge(
         "klamm_balancer_bytes_left",
-        "Bytes that they have yet to copy.",
+        "Bytes that the balancer still has to copy for its current plan.",
         status.bytes_left,
     );
     page.counter(
         "klamm_balancer_steps_total",
-        "Steps of the waves that have ended.",
+        "Balancer steps in completed batches of reassignments.",
         status.steps_total,
     );
 
-    let help = "1 while the balancer's last look at the cluster has failed.";
+    let help = "1 if the balancer's most recent check of the cluster failed.";
     page.gauge(
         "klamm_balancer_failing",
         help,
@@ -38,7 +38,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let mut family = page.family(
         "klamm_broker_mode",
         Kind::Gauge,
-        "1 while this broker is in the mode.",
+        "1 while this broker is in the mode shown in the label.",
     );
     for (mode, list) in [("draining", DRAINING), ("maintenance", MAINTENANCE)] {
         family.sample(

@@ -53,7 +53,7 @@ impl ClusterSample {
         let gauges = [
             (
                 "kafka_controller_kafkacontroller_activecontrollercount",
-                "1 where the active controller is.",
+                "1 if this node is the active controller.",
                 active,
             ),
             (
@@ -73,7 +73,7 @@ impl ClusterSample {
             ),
             (
                 "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-                "Partitions not led by their first replica.",
+                "Partitions that are not led by their preferred replica.",
                 self.not_led_by_preferred,
             ),
             (
@@ -93,7 +93,7 @@ impl ClusterSample {
         }
         page.gauge(
             "kafka_server_broker_metadata_metrics_last_applied_record_offset",
-            "The offset of the metadata log that this broker works with.",
+            "Offset of the last metadata log record that this broker has applied.",
             self.last_applied_offset,
         );
     }

@@ -66,7 +66,7 @@ fn write_groups(page: &mut Page, metrics: &Metrics) {
         let mut family = page.family(
             name,
             Kind::Gauge,
-            &format!("Groups of protocol {protocol} by state."),
+            &format!("Number of groups that use the {protocol} protocol, by state."),
         );
         for state in states {
             let count = counts.get(protocol).and_then(|counts| counts.get(*state));
@@ -100,7 +100,7 @@ fn write_transactions(page: &mut Page, metrics: &Metrics) {
         family.sample(&[("state", state.name())], count);
     }
 
-    let help = "Age of the oldest transaction that is not complete.";
+    let help = "Age of the oldest transaction that has not completed.";
     page.gauge(
         "klamm_transaction_age_seconds_max",
         help,

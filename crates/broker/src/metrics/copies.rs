@@ -42,22 +42,22 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
 
     page.gauge(
         "klamm_suspect_replicas",
-        "Replicas on this broker that lack or doubt records, and are not repaired yet.",
+        "Replicas on this broker with missing or unverified records that are not repaired yet.",
         suspects.count(),
     );
     page.gauge(
         "klamm_lost_ranges",
-        "Ranges of offsets that replicas on this broker have given up, and that nobody has accepted.",
+        "Offset ranges that replicas on this broker could not repair, and whose loss no operator has accepted yet.",
         losses.count(),
     );
     page.gauge(
         "klamm_waiting_elections",
-        "Partitions whose election waits for the log of a broker.",
+        "Partitions whose leader election is waiting for a broker that may have the most complete log.",
         waiting_elections(metrics).len(),
     );
     page.gauge(
         "klamm_unloadable_partitions",
-        "Partitions led by this broker whose coordinator cannot replay a record.",
+        "Coordinator partitions led by this broker that cannot be loaded, because a record cannot be replayed.",
         load_failures(metrics).len(),
     );
 
@@ -69,7 +69,7 @@ fn write_repairs(page: &mut Page, metrics: &Metrics) {
     let counts = &metrics.replicas().repairs().counts;
     page.counter(
         "klamm_repair_findings_total",
-        "Ranges of offsets that were found missing or damaged.",
+        "Offset ranges that were found to be missing or damaged.",
         counts.findings.load(Relaxed),
     );
     page.counter(
@@ -79,12 +79,12 @@ fn write_repairs(page: &mut Page, metrics: &Metrics) {
     );
     page.counter(
         "klamm_repair_fetched_offsets_total",
-        "Offsets that repairs have fetched from other replicas.",
+        "Records fetched from other replicas to repair damaged logs, counted in offsets.",
         counts.repaired_offsets.load(Relaxed),
     );
     page.counter(
         "klamm_repair_lost_offsets_total",
-        "Offsets that were given up.",
+        "Records that could not be repaired and are lost, counted in offsets.",
         counts.lost_offsets.load(Relaxed),
     );
 }
@@ -93,7 +93,7 @@ fn write_scrub(page: &mut Page, metrics: &Metrics) {
     let status = metrics.replicas().repairs().scrubs.status();
     page.gauge(
         "klamm_scrub_age_seconds",
-        "Time since the last whole scrub, or since the broker first ran.",
+        "Time since the last complete scrub (background check for log corruption), or since the broker first started.",
         scrub_age_ms(metrics, &status) / 1000,
     );
     page.gauge(
@@ -103,7 +103,7 @@ fn write_scrub(page: &mut Page, metrics: &Metrics) {
     );
     page.counter(
         "klamm_scrub_read_bytes_total",
-        "Bytes that scrubs have checked.",
+        "Bytes of log data that scrubs have checked for corruption.",
         status.scrubbed_bytes,
     );
 
@@ -111,7 +111,7 @@ fn write_scrub(page: &mut Page, metrics: &Metrics) {
     let running = status.round.filter(|round| round.is_running);
     page.gauge(
         "klamm_scrub_bytes_left",
-        "Bytes that the running scrub has yet to check.",
+        "Bytes of log data that the running scrub still has to check for corruption.",
         running.map_or(0, |round| {
             round.total_bytes.saturating_sub(round.done_bytes)
         }),

@@ -131,7 +131,7 @@ impl GroupSamples {
             let count = self.states.get(state).copied().unwrap_or_default();
             page.gauge(
                 name,
-                &format!("Groups coordinated here in state {state}."),
+                &format!("Groups coordinated by this broker that are in state {state}."),
                 count,
             );
         }
@@ -148,9 +148,10 @@ impl GroupSamples {
             "Offset a group committed.",
             |sample| Some(sample.committed),
         );
-        let help = "Records between the offset a group committed and the partition's end.";
+        let help = "Consumer lag: records between a group's committed offset and the end of the partition.";
         self.write_offsets(page, "kafka_consumergroup_lag", help, OffsetSample::lag);
-        let help = "Age of the first record that a group has not committed.";
+        let help =
+            "Consumer lag in seconds: age of the first record that a group has not committed.";
         self.write_offsets(page, "kafka_consumergroup_lag_seconds", help, |sample| {
             Some(sample.lag_ms? as f64 / 1000.0)
         });
@@ -162,7 +163,7 @@ impl GroupSamples {
             help,
             |samples| sum(samples, |sample| Some(sample.committed)),
         );
-        let help = "Sum of its lags there.";
+        let help = "Total lag of a group across the partitions of a topic.";
         self.write_topics(page, "kafka_consumergroup_lag_sum", help, |samples| {
             sum(samples, OffsetSample::lag)
         });
@@ -170,7 +171,7 @@ impl GroupSamples {
         self.write_topics(page, "klamm_group_max_lag_records", help, |samples| {
             furthest_behind(samples)?.lag()
         });
-        let help = "Offset that a group committed in the partition with its largest lag.";
+        let help = "A group's committed offset in the partition where its lag is largest.";
         self.write_topics(page, "klamm_group_max_lag_offset", help, |samples| {
             Some(furthest_behind(samples)?.committed)
         });

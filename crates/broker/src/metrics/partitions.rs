@@ -83,7 +83,7 @@ impl ReplicaSamples {
             ),
             (
                 "kafka_server_replicamanager_offlinereplicacount",
-                "Replicas of this broker that cannot be used.",
+                "Offline replicas on this broker.",
                 self.offline,
             ),
             (
@@ -111,11 +111,11 @@ impl ReplicaSamples {
             "First offset of a log.",
             |log| log.start_offset,
         );
-        let help = "Offset that a log's next record gets.";
+        let help = "Log end offset: the offset of the next record to be appended.";
         self.write_logs(page, "kafka_log_log_logendoffset", help, |log| {
             log.end_offset
         });
-        let help = "Offsets that open transactions hold back from read_committed consumers.";
+        let help = "Number of offsets that read_committed consumers cannot read yet because of open transactions.";
         self.write_logs(
             page,
             "kafka_cluster_partition_laststableoffsetlag",

@@ -13,23 +13,23 @@ pub(crate) type PhaseTimes = [Duration; PHASES.len()];
 const PHASES: [(&str, &str); 5] = [
     (
         "kafka_network_requestmetrics_requestqueuetimems",
-        "Milliseconds from a sampled request's arrival until it is handled.",
+        "Milliseconds that a sampled request waits before it is handled.",
     ),
     (
         "kafka_network_requestmetrics_localtimems",
-        "Milliseconds until its handler first returns.",
+        "Milliseconds that a sampled request is processed locally.",
     ),
     (
         "kafka_network_requestmetrics_remotetimems",
-        "Milliseconds that it then waits for replicas, records or a helper thread.",
+        "Milliseconds that a sampled request waits for replicas, new records or a background thread.",
     ),
     (
         "kafka_network_requestmetrics_responsequeuetimems",
-        "Milliseconds that its response waits for earlier ones.",
+        "Milliseconds that the response to a sampled request waits behind earlier responses.",
     ),
     (
         "kafka_network_requestmetrics_responsesendtimems",
-        "Milliseconds until the socket has taken the response.",
+        "Milliseconds needed to write the response to a sampled request to the socket.",
     ),
 ];
 

@@ -66,7 +66,7 @@ impl ProcessSample {
         if let Some(seconds) = self.cpu_seconds {
             page.counter(
                 "process_cpu_seconds_total",
-                "Processor time spent, in seconds.",
+                "CPU time used by the process, in seconds.",
                 seconds,
             );
         }
@@ -89,7 +89,7 @@ impl ProcessSample {
             ),
             (
                 "process_max_fds",
-                "Most file descriptors that may be open.",
+                "Maximum number of open file descriptors.",
                 self.open_files_max,
             ),
             ("process_threads", "Threads.", self.threads),

@@ -26,7 +26,8 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let status = controller.replica_status().borrow().clone();
     write_status(page, &status);
 
-    let help = "1 while the voters have this node's id with the directory id of a lost disk.";
+    let help = "1 while this controller has no vote, because the voter set still lists the directory id of its \
+        replaced disk.";
     page.gauge(
         "klamm_voter_replaced",
         help,
@@ -46,13 +47,13 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     write_gauge(
         page,
         "append_records_rate",
-        "Records appended per second as the leader.",
+        "Metadata records appended per second as the quorum leader.",
         appends,
     );
     write_gauge(
         page,
         "fetch_records_rate",
-        "Records fetched per second from the leader.",
+        "Metadata records fetched per second from the quorum leader.",
         fetches,
     );
     let latency_ms = if commits > 0.0 {
@@ -63,7 +64,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     write_gauge(
         page,
         "commit_latency_avg",
-        "Average milliseconds from an append to its commit.",
+        "Average time to commit a metadata record, in milliseconds.",
         latency_ms,
     );
 
@@ -71,18 +72,22 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     for (name, help, counter) in [
         (
             "request",
-            "Requests that the quorum has sent to other nodes.",
+            "Metadata quorum requests that this node has sent to other nodes.",
             &channel.requests,
         ),
-        ("response", "Responses to them.", &channel.responses),
+        (
+            "response",
+            "Metadata quorum responses received.",
+            &channel.responses,
+        ),
         (
             "outgoing_byte",
-            "Bytes of those requests.",
+            "Bytes of metadata quorum requests sent.",
             &channel.outgoing_bytes,
         ),
         (
             "incoming_byte",
-            "Bytes of those responses.",
+            "Bytes of metadata quorum responses received.",
             &channel.incoming_bytes,
         ),
     ] {
@@ -100,12 +105,12 @@ pub(super) fn is_replaced_voter(metrics: &Metrics) -> bool {
 
 /// Writes the replica's state and offsets.
 fn write_status(page: &mut Page, status: &ReplicaStatus) {
-    let help = "1 for what this replica of the metadata log is in its epoch, 0 for all else.";
+    let help = "1 for this node's current role in the metadata quorum, and 0 for the other roles.";
     let mut states = page.family("kafka_server_raft_metrics_current_state", Kind::Gauge, help);
     for state in STATES {
         states.sample(&[("state", state)], u8::from(status.role == state));
     }
-    let help = "Always 1; the state of this replica of the metadata log is in a label.";
+    let help = "Always 1; the label shows this node's role in the metadata quorum.";
     let mut state = page.family("kafka_server_raftmetrics_current_state", Kind::Gauge, help);
     state.sample(&[("current_state", status.role)], 1);
 
@@ -127,12 +132,12 @@ fn write_status(page: &mut Page, status: &ReplicaStatus) {
         ),
         (
             "high_watermark",
-            "Everything before it in the metadata log is committed.",
+            "High watermark of the metadata log.",
             status.high_watermark,
         ),
         (
             "log_end_offset",
-            "Where this replica's metadata log ends.",
+            "Log end offset of this node's metadata log.",
             status.end_offset,
         ),
         (

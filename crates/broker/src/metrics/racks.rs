@@ -32,7 +32,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
         return;
     }
 
-    let help = "Bytes of record batches, by the way that they take between racks.";
+    let help = "Bytes of record batches transferred, by route (for example, within a rack or across racks).";
     let mut family = page.family("klamm_rack_bytes_total", Kind::Counter, help);
     for (topic, sample) in topics {
         for (route, traffic, way) in ROUTES
@@ -52,13 +52,13 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
     let mut family = page.family(
         "klamm_relay_requests_total",
         Kind::Counter,
-        "The relay's requests to the store.",
+        "Object store requests made for relay replication.",
     );
     for request in StoreRequest::ALL {
         family.sample(&[("request", request.name())], requests.made(request));
     }
 
-    let help = "Requests of the relay that failed, were late, or brought wrong bytes.";
+    let help = "Object store requests for relay replication that failed, timed out or returned corrupt data.";
     let mut family = page.family("klamm_relay_failures_total", Kind::Counter, help);
     for request in StoreRequest::ALL {
         family.sample(&[("request", request.name())], requests.failed(request));

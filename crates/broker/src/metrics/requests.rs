@@ -115,7 +115,8 @@ impl RequestCounters {
 
     fn write_latency(&self, page: &mut Page) {
         let name = "kafka_network_requestmetrics_totaltimems";
-        let help = "Milliseconds from a request's arrival to its answer, waiting included.";
+        let help =
+            "Total request time in milliseconds, from arrival to response, including waiting.";
         let mut family = page.family(name, Kind::Histogram, help);
         for api in apis() {
             let sample = LatencySample::of(
@@ -132,7 +133,7 @@ impl RequestCounters {
         let mut family = page.family(
             name,
             Kind::Counter,
-            "Errors in answers, by API; one answer may hold several.",
+            "Errors in responses, by API; one response may contain several.",
         );
         for api in apis() {
             let counters = self.errors[slot(*api)].get().into_iter().flatten();

@@ -73,7 +73,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples, shares: &Sha
     super::tier::write(page, metrics);
     super::security::write(page, metrics.security.audit());
 
-    let help = "Things whose series are left out, because there are more than the page may show.";
+    let help = "Items whose time series are omitted because the metrics endpoint's series limit was reached.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);
     omitted.sample(
@@ -129,11 +129,12 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         help,
         connections.open(),
     );
-    let help = "Open connections that count against the limit.";
+    let help = "Open connections that count towards the connection limit.";
     page.gauge("klamm_connections_used", help, connections.limited());
-    let help = "The limit at which new clients have to wait.";
+    let help = "Connection limit; once it is reached, new clients have to wait.";
     page.gauge("klamm_connections_max", help, metrics.connections_max());
-    let help = "Other nodes that rejected this node's latest fresh login.";
+    let help =
+        "Number of other nodes that rejected this node's most recent authentication attempt.";
     let login_failures = metrics.node().condition().login_failures().len();
     page.gauge("klamm_peer_login_failures", help, login_failures);
     let help = "Connections accepted.";
@@ -148,7 +149,7 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         help,
         connections.closed(),
     );
-    let help = "Connections refused over a limit.";
+    let help = "Connections rejected because a limit was reached.";
     page.counter(
         "klamm_connections_refused_total",
         help,
@@ -170,11 +171,11 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         .count();
     page.gauge(
         "kafka_log_logmanager_offlinelogdirectorycount",
-        "Log directories that cannot be used.",
+        "Number of offline log directories.",
         offline,
     );
 
-    let help = "1 where a log directory cannot be used.";
+    let help = "1 if the log directory is offline.";
     let mut family = page.family(
         "kafka_log_logmanager_logdirectoryoffline",
         Kind::Gauge,
@@ -187,7 +188,7 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
 }
 
 fn write_disk_space(page: &mut Page, metrics: &Metrics) {
-    let help = "The share of a log directory's volume that is free, from 0 to 1.";
+    let help = "Fraction of a log directory's volume that is free, from 0 to 1.";
     let mut family = page.family("klamm_log_directory_free_ratio", Kind::Gauge, help);
     for directory in metrics
         .replicas()

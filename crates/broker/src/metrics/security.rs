@@ -9,20 +9,20 @@ pub(super) fn write(page: &mut Page, audit: &AuditLog) {
     let name = "kafka_server_socket_server_metrics_failed_authentication_total";
     page.counter(
         name,
-        "Logins and TLS handshakes that failed.",
+        "Failed authentications and TLS handshakes.",
         logins.values().sum::<u64>(),
     );
 
     let families = [
         (
             "klamm_failed_logins_total",
-            "Logins and TLS handshakes that failed, by origin.",
+            "Failed authentications and TLS handshakes, by listener.",
             "listener",
             logins,
         ),
         (
             "klamm_administrative_requests_total",
-            "Requests to change the cluster.",
+            "Administrative requests that change the cluster.",
             "request",
             changes,
         ),

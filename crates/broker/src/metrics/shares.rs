@@ -68,18 +68,20 @@ impl ShareSamples {
     }
 
     pub(super) fn write(&self, page: &mut Page, metrics: &Metrics) {
-        let help = "Records that a share group has not finished.";
+        let help =
+            "Share group lag: records in a partition that the group has not finished processing.";
         self.write_partitions(page, "klamm_share_lag_records", help, OffsetSample::lag);
-        let help = "Age of the oldest record that a share group has not finished.";
+        let help = "Age of the oldest record that a share group has not finished processing.";
         self.write_partitions(page, "klamm_share_lag_seconds", help, |sample| {
             Some(sample.lag_ms? as f64 / 1000.0)
         });
 
-        let help = "Records of a topic that a share group has not finished.";
+        let help = "Records of a topic that a share group has not finished processing.";
         self.write_topics(page, "klamm_share_topic_lag_records", help, |samples| {
             sum(samples, OffsetSample::lag)
         });
-        let help = "Age of the oldest record of a topic that a share group has not finished.";
+        let help =
+            "Age of the oldest record of a topic that a share group has not finished processing.";
         self.write_topics(page, "klamm_share_topic_lag_seconds", help, |samples| {
             let lag_ms = samples.iter().filter_map(|sample| sample.lag_ms).max()?;
             Some(lag_ms as f64 / 1000.0)
@@ -128,7 +130,7 @@ impl ShareSamples {
 
 fn write_backlogs(page: &mut Page, metrics: &Metrics) {
     let backlogs = metrics.shared_partitions.backlogs();
-    let help = "Records of a share group that wait for their next delivery.";
+    let help = "Records of a share group that are waiting for redelivery.";
     let mut family = page.family("klamm_share_backing_off_records", Kind::Gauge, help);
     for (group, backlog) in &backlogs {
         if backlog.backing_off > 0 {
@@ -137,7 +139,7 @@ fn write_backlogs(page: &mut Page, metrics: &Metrics) {
     }
 
     let help =
-        "Records that a share group has given up and that are not in its dead-letter topic yet.";
+        "Failed records of a share group that have not been written to its dead-letter topic yet.";
     let mut family = page.family("klamm_share_unwritten_dead_letters", Kind::Gauge, help);
     for (group, backlog) in &backlogs {
         if backlog.dead_letters_due > 0 {
@@ -157,19 +159,19 @@ fn write_counts(page: &mut Page, metrics: &Metrics) {
         }
     }
 
-    let help = "Records whose member has not acknowledged them in time.";
+    let help = "Share group records whose acquisition lock expired before they were acknowledged.";
     let mut family = page.family("klamm_share_expired_locks_total", Kind::Counter, help);
     for (group, counts) in &groups {
         family.sample(&[("group", shortened(group))], counts.expired_locks.get());
     }
 
-    let help = "Records that were deleted before a share group had finished them.";
+    let help = "Records that were deleted before a share group had processed them.";
     let mut family = page.family("klamm_share_deleted_records_total", Kind::Counter, help);
     for (group, counts) in &groups {
         family.sample(&[("group", shortened(group))], counts.deleted.get());
     }
 
-    let help = "Dead letters of a share group.";
+    let help = "Dead-letter records of a share group, by outcome.";
     let mut family = page.family("klamm_share_dead_letters_total", Kind::Counter, help);
     for (group, counts) in &groups {
         let outcomes = [

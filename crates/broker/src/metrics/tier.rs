@@ -16,7 +16,7 @@ const FIGURES: &[(Figure, &str, &str)] = &[
     (
         Figure::CopyRequests,
         kafka!("remotecopyrequests_total"),
-        "Copies of segments that were begun.",
+        "Segment uploads to tiered storage that were started.",
     ),
     (
         Figure::CopyErrors,
@@ -41,7 +41,7 @@ const FIGURES: &[(Figure, &str, &str)] = &[
     (
         Figure::FetchBytes,
         kafka!("remotefetchbytes_total"),
-        "Bytes of remote records read.",
+        "Bytes read from tiered storage.",
     ),
     (
         Figure::DeleteRequests,
@@ -56,52 +56,52 @@ const FIGURES: &[(Figure, &str, &str)] = &[
     (
         Figure::FollowerStarts,
         kafka!("buildremotelogauxstaterequests_total"),
-        "Followers' starts from the store.",
+        "Attempts by followers to initialise their log from tiered storage.",
     ),
     (
         Figure::FollowerErrors,
         kafka!("buildremotelogauxstateerrors_total"),
-        "Such starts that failed.",
+        "Failed attempts by followers to initialise their log from tiered storage.",
     ),
     (
         Figure::CopyLagBytes,
         kafka!("remotecopylagbytes"),
-        "Bytes of closed segments not copied yet.",
+        "Bytes of closed segments not yet uploaded to tiered storage.",
     ),
     (
         Figure::CopyLagSegments,
         kafka!("remotecopylagsegments"),
-        "Closed segments not copied yet.",
+        "Closed segments not yet uploaded to tiered storage.",
     ),
     (
         Figure::DeleteLagBytes,
         kafka!("remotedeletelagbytes"),
-        "Bytes that wait for their removal.",
+        "Bytes waiting to be deleted from tiered storage.",
     ),
     (
         Figure::DeleteLagSegments,
         kafka!("remotedeletelagsegments"),
-        "Segments that wait for their removal.",
+        "Segments waiting to be deleted from tiered storage.",
     ),
     (
         Figure::SizeBytes,
         kafka!("remotelogsizebytes"),
-        "Bytes in the store of partitions led here.",
+        "Bytes in tiered storage for the partitions that this broker leads.",
     ),
     (
         Figure::Segments,
         kafka!("remotelogmetadatacount"),
-        "Segments in the store of partitions led here.",
+        "Segments in tiered storage for the partitions that this broker leads.",
     ),
     (
         Figure::CopyThrottleMs,
         "klamm_remote_copy_throttle_ms_total",
-        "Time that uploads waited for the quota.",
+        "Time for which uploads to tiered storage were throttled.",
     ),
     (
         Figure::FetchThrottleMs,
         "klamm_remote_fetch_throttle_ms_total",
-        "Time that reads waited for the quota.",
+        "Time for which reads from tiered storage were throttled.",
     ),
 ];
 
@@ -129,12 +129,12 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let name = "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize";
     page.gauge(
         name,
-        "Reads from the store that run or wait.",
+        "Reads from tiered storage that are running or queued.",
         tier.pending_reads(),
     );
     page.gauge(
         "klamm_remote_cache_bytes",
-        "Memory of the cache of remote records.",
+        "Memory used by the tiered storage read cache.",
         tier.cached_bytes(),
     );
 }

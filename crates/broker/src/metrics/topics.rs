@@ -61,7 +61,7 @@ const GAUGES: [Gauge; 11] = [
     ),
     (
         "kafka_topic_partition_leader_is_preferred",
-        "1 if the first replica leads.",
+        "1 if the partition is led by its preferred replica.",
         |shown| Some(shown.state.has_preferred_leader().into()),
     ),
     ("kafka_topic_partition_replicas", "Replicas.", |shown| {
@@ -79,12 +79,12 @@ const GAUGES: [Gauge; 11] = [
     ),
     (
         "kafka_topic_partition_under_replicated_partition",
-        "1 if a replica is out of sync.",
+        "1 if the partition is under-replicated.",
         |shown| shown.under_replicated(),
     ),
     (
         "kafka_cluster_partition_underreplicated",
-        "1 if a replica is out of sync.",
+        "1 if the partition is under-replicated.",
         |shown| Some(super::partitions::is_under_replicated(shown.state).into()),
     ),
     (
@@ -144,13 +144,14 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
             .filter(|spare| test(*spare))
             .count()
     };
-    let help = "Partitions led here that refuse acks=all, since too few replicas are in sync.";
+    let help = "Partitions led by this broker that reject acks=all writes, because they are below min.insync.replicas.";
     page.gauge(
         "kafka_server_replicamanager_underminisrpartitioncount",
         help,
         count(|spare| spare < 0),
     );
-    let help = "Partitions led here that cannot do without any of their in-sync replicas.";
+    let help =
+        "Partitions led by this broker that have exactly min.insync.replicas in-sync replicas.";
     page.gauge(
         "kafka_server_replicamanager_atminisrpartitioncount",
         help,
@@ -163,7 +164,7 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
         .count();
     page.gauge(
         "kafka_server_replicamanager_reassigningpartitions",
-        "Partitions led here that move.",
+        "Partitions led by this broker that are being reassigned.",
         moving,
     );
 
@@ -198,7 +199,12 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
         family.sample(&[], brokers().count());
     }
 
-    let mut family = page.family("kafka_broker_info", Kind::Gauge, "Each of them, in labels.");
+    let mut family = page.family(
+        "kafka_broker_info",
+        Kind::Gauge,
+        "Always 1; the labels describe each unfenced \
+        broker.",
+    );
     for (id, endpoint) in
         brokers().filter_map(|broker| Some((broker.id, broker.endpoint(listener)?)))
     {
@@ -226,7 +232,7 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
 }
 
 fn write_followers(page: &mut Page, shown: &[PartitionSample<'_>]) {
-    let help = "Records that a follower outside the ISR lacks, as of its latest fetch.";
+    let help = "Lag in records of a follower outside the ISR, as of its latest fetch.";
     let mut family = page.family("klamm_follower_lag", Kind::Gauge, help);
     for (partition, led) in shown
         .iter()
@@ -252,7 +258,8 @@ fn write_followers(page: &mut Page, shown: &[PartitionSample<'_>]) {
 }
 
 fn write_held_compactions(page: &mut Page, shown: &[PartitionSample<'_>]) {
-    let help = "Offsets in which compaction keeps tombstones and markers, because this follower may lack them.";
+    let help = "Number of offsets in which compaction retains tombstones and transaction markers, because this \
+        follower may not have them yet.";
     let mut family = page.family("klamm_compaction_held_back_offsets", Kind::Gauge, help);
     for partition in shown
         .iter()
@@ -279,12 +286,12 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
     let counters = [
         (
             "kafka_server_replicamanager_isrshrinks_total",
-            "Times that an ISR led here has shrunk.",
+            "ISR shrinks in the partitions that this broker leads.",
             &counts.isr_shrinks,
         ),
         (
             "kafka_server_replicamanager_isrexpands_total",
-            "Times that an ISR led here has grown.",
+            "ISR expansions in the partitions that this broker leads.",
             &counts.isr_expands,
         ),
         (
@@ -307,7 +314,8 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         .filter(|partition| !partition.leadership().is_here)
         .map(|partition| partition.follower().lag())
         .max();
-    let help = "The most records that a follower here lacked at its latest fetch.";
+    let help =
+        "Maximum lag in records among this broker's follower replicas, as of their latest fetch.";
     let mut family = page.family(
         "kafka_server_replicafetchermanager_maxlag",
         Kind::Gauge,
@@ -320,7 +328,7 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         .partitions()
         .map(|partition| partition.log().producer_table().producer_count())
         .sum();
-    let help = "Producer ids that the replicas here remember, counted once for each partition.";
+    let help = "Producer ids tracked by the replicas on this broker, counted once per partition.";
     page.gauge(
         "kafka_server_replicamanager_produceridcount",
         help,
@@ -333,7 +341,7 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         .count();
     page.gauge(
         "klamm_resting_replicas",
-        "Followers whose disk has refused their latest append.",
+        "Follower replicas whose latest append failed with a disk error.",
         resting,
     );
 
@@ -346,7 +354,7 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
             .filter(|partition| partition.log().cleaner().is_uncleanable())
             .count(),
     );
-    let help = "The largest share of a log that was due for compaction in the latest round.";
+    let help = "Highest dirty ratio of any log in the log cleaner's latest run.";
     page.gauge(
         "kafka_log_logcleanermanager_max_dirty_percent",
         help,
@@ -356,7 +364,7 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         replicas.node().environment().clock.monotonic_ms() - counts.cleaner_ran_ms.load(Relaxed);
     page.gauge(
         "kafka_log_logcleanermanager_time_since_last_run_ms",
-        "Time since that round began.",
+        "Time since the log cleaner's latest run began.",
         idle_ms,
     );
 }

@@ -17,7 +17,7 @@ const FIELDS: [Field; 8] = [
     (
         |sample| sample.bytes_in,
         "kafka_server_brokertopicmetrics_bytesin_total",
-        "Bytes of record batches appended for clients.",
+        "Bytes of record batches received from clients and appended.",
     ),
     (
         |sample| sample.bytes_out,
@@ -27,7 +27,7 @@ const FIELDS: [Field; 8] = [
     (
         |sample| sample.bytes_refused,
         "kafka_server_brokertopicmetrics_bytesrejected_total",
-        "Bytes of batches that were refused.",
+        "Bytes of record batches that were rejected.",
     ),
     (
         |sample| sample.appends + sample.refusals,
@@ -37,17 +37,17 @@ const FIELDS: [Field; 8] = [
     (
         |sample| sample.refusals,
         "kafka_server_brokertopicmetrics_failedproducerequests_total",
-        "Batches that were refused.",
+        "Produced batches that were rejected.",
     ),
     (
         |sample| sample.reads,
         "kafka_server_brokertopicmetrics_totalfetchrequests_total",
-        "Reads of a partition that brought a client records.",
+        "Partition fetches that returned records to a client.",
     ),
     (
         |sample| sample.failed_reads,
         "kafka_server_brokertopicmetrics_failedfetchrequests_total",
-        "Reads of a partition that met a disk error or damaged records.",
+        "Partition fetches that failed because of a disk error or damaged records.",
     ),
 ];
 

@@ -14,12 +14,12 @@ const COUNTERS: [Counter; 3] = [
     }),
     (
         "klamm_user_request_bytes_total",
-        "Bytes of those requests.",
+        "Bytes of a user's requests.",
         |user| user.bytes_in,
     ),
     (
         "klamm_user_response_bytes_total",
-        "Bytes of their responses.",
+        "Bytes of the responses to a user.",
         |user| user.bytes_out,
     ),
 ];
@@ -32,7 +32,7 @@ const QUOTA_COUNTERS: [QuotaCounter; 2] = [
     ),
     (
         "klamm_user_throttle_seconds_total",
-        "The sum of their throttle times.",
+        "Total time for which a user's requests were throttled.",
         |user, quota| user.throttled_ms[quota] as f64 / 1000.0,
     ),
 ];

@@ -20,6 +20,10 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
     ] {
-        page.gauge(name, "The workers' recent idle time, from 0 to 1.", idle);
+        page.gauge(
+            name,
+            "Fraction of time that the worker threads were recently idle, from 0 to 1.",
+            idle,
+        );
     }
 }

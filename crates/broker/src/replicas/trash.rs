@@ -28,7 +28,8 @@ use crate::replicas::{Dependents, Replicas};
 /// A topic's description is stored as the response of HoldDeletedTopic in this version.
 pub(crate) const DESCRIPTION_VERSION: i16 = 0;
 
-const STRAY_REASON: &str = "the metadata has no such replica on this broker, and the broker has not seen it deleted or moved";
+const STRAY_REASON: &str = "the cluster metadata does not assign this replica to this broker, and the broker has no \
+    record of it being deleted or moved";
 
 /// The groups' committed offsets, by topic id.
 pub(crate) type FormerOffsets = BTreeMap<Uuid, Vec<FormerOffset<'static>>>;
@@ -210,12 +211,12 @@ fn keep_description(
     let mut writer = Writer::new();
     if let Err(error) = description.encode(&mut writer, DESCRIPTION_VERSION) {
         return tracing::warn!(
-            "cannot save the metadata of deleted topic {name}, which undeleting it from this broker requires: {error}"
+            "cannot save the metadata of deleted topic {name}, so this broker will not be able to undelete it: {error}"
         );
     }
     if let Err(error) = dirs.trash().keep_deleted_topic(topic, &writer.into_bytes()) {
         tracing::warn!(
-            "cannot save the metadata of deleted topic {name}, which undeleting it from this broker requires: {error}"
+            "cannot save the metadata of deleted topic {name}, so this broker will not be able to undelete it: {error}"
         );
     }
 }

@@ -187,7 +187,7 @@ impl Logins {
             Some(TokenPolicy::Signed(policy, keys)) => keys.check(policy, token, now_ms),
             Some(TokenPolicy::Unsecured(policy)) => policy.check(token, now_ms),
             None => Err(TokenRefusal::InvalidToken(
-                "no token is accepted here".to_owned(),
+                "this listener does not accept OAuth bearer tokens".to_owned(),
             )),
         }?;
         if let Some(claim) = &self.groups_claim {
@@ -326,7 +326,7 @@ fn signed_policy(
         } else {
             Err(SettingError::new(
                 name,
-                "set it, so that tokens issued for other services are rejected",
+                "must be set, so that tokens issued for other services are rejected",
             ))
         }
     };

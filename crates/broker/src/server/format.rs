@@ -114,7 +114,7 @@ pub enum FormatError {
     #[error("the cluster id is empty")]
     ClusterId,
     /// The settings specify another cluster.
-    #[error("the cluster id differs from klamm.cluster.id, which is {0}")]
+    #[error("the given cluster id differs from klamm.cluster.id, which is {0}")]
     UnexpectedCluster(String),
     /// The settings name the voters, and so do the options.
     #[error(

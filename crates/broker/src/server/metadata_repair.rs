@@ -394,7 +394,7 @@ impl Election {
 
         let went_back = || {
             format!(
-                "it has epoch {}, but previously had epoch {}",
+                "the quorum state has epoch {}, but previously had epoch {}",
                 file.epoch, copy.epoch
             )
         };

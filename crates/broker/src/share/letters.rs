@@ -66,9 +66,7 @@ impl SharedPartition {
     fn origin(&self, range: &DeadLetter, offset: i64) -> [OriginalHeader; 6] {
         let reason = match range.cause {
             DeadLetterCause::Rejected => "a consumer rejected the record",
-            DeadLetterCause::DeliveryLimit => {
-                "the record was delivered as often as the group allows"
-            }
+            DeadLetterCause::DeliveryLimit => "the record reached the group's delivery count limit",
         };
         [
             header("__dlq.errors.topic", self.partition.topic()),

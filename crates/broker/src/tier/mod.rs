@@ -98,8 +98,8 @@ pub(crate) enum TierError {
     #[error("{METADATA_TOPIC} lists no segment with offset {0}")]
     NoSegment(i64),
     #[error(
-        "the remote store, {store}, lacks {key}: it is not mounted, is not the store of the other brokers, or has \
-         lost objects; segments stay on the local disk until the mount or the klamm.remote.* settings are fixed"
+        "the remote store, {store}, lacks {key}: it is not mounted, differs from the store that the other brokers use, \
+         or has lost objects; segments stay on the local disk until the mount or the klamm.remote.* settings are fixed"
     )]
     OtherStore { store: String, key: String },
     #[error("the replica's state changed during the operation")]

@@ -113,7 +113,10 @@ impl<'i> Inspection<'i> {
             .is_behind(place, header, is_put_off, || validation.now_ms())
             && !is_put_off
         {
-            Verdict::PutOff("an earlier batch is still waiting for the schema registry".to_owned())
+            Verdict::PutOff(
+                "an earlier batch is still waiting for schema validation by the schema registry"
+                    .to_owned(),
+            )
         } else {
             verdict
         }

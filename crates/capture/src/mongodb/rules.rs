@@ -10,13 +10,14 @@ use crate::engine::{CHANNELS_RULE, CONSUMER_RULE, REMOVE};
 const TLS: NameRule = NameRule::ignored(
     &["connection.ssl.*"],
     Exposes,
-    "its names begin with mongodb.ssl here",
+    "this connector's TLS settings begin with mongodb.ssl",
 )
 .unless_is(&["false"]);
 /// The file itself shows its type.
 const STORE_TYPES: NameRule =
     NameRule::accepted(&["mongodb.ssl.truststore.type", "mongodb.ssl.keystore.type"]);
-const JAVA: &str = "remove it if the behaviour in `klamm manual mongodb-originals` suits you, or run the Java connector in Kafka's own worker";
+const JAVA: &str = "remove the setting if the behaviour described in `klamm manual mongodb-originals` is acceptable, \
+    or run the Java connector in an Apache Kafka Connect worker";
 const DEBEZIUM_TUNING: NameRule = NameRule::accepted(&[
     "mongodb.connect.timeout.ms",
     "mongodb.server.selection.timeout.ms",
@@ -57,7 +58,7 @@ pub(super) static DEBEZIUM_SOURCE: LazyLock<Vec<NameRule>> = LazyLock::new(|| {
         NameRule::ignored(
             &["field.include.list"],
             Exposes,
-            "use field.exclude.list, or mongodb-source",
+            "use field.exclude.list, or the mongodb-source connector",
         ),
         NameRule::ignored(&["json.serialization.mode"], Misleads, JAVA).unless_is(&["legacy"]),
         NameRule::ignored(&["field.renames"], Misleads, JAVA),
@@ -98,12 +99,12 @@ const SOURCES: &[NameRule] = &[
             "startup.mode.copy.existing.*",
         ],
         Exposes,
-        "choose with the include.list and exclude.list of database, collection and field",
+        "select the data with the include.list and exclude.list settings for database, collection and field",
     ),
     NameRule::ignored(
         &["filters.match.mode"],
         Exposes,
-        "the lists hold regular expressions",
+        "include and exclude lists are always regular expressions",
     )
     .unless_is(&["regex"]),
     NameRule::ignored(
@@ -114,7 +115,7 @@ const SOURCES: &[NameRule] = &[
     NameRule::ignored(
         &["mongodb.name"],
         Misleads,
-        "its current name is topic.prefix",
+        "the setting was renamed to topic.prefix",
     ),
     NameRule::ignored(
         &["startup.mode", "copy.existing"],
@@ -179,7 +180,7 @@ pub(super) const SINK: &[NameRule] = &[
     NameRule::ignored(
         &["document.id.strategy*"],
         Misleads,
-        "the record's key is the _id",
+        "the record's key is always used as the document's _id",
     ),
     NameRule::ignored(
         &["delete.on.null.values"],
@@ -213,7 +214,7 @@ pub(super) const DEBEZIUM_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["field.include.list", "field.exclude.list"],
         Exposes,
-        "exclude the columns in the source",
+        "exclude the columns in the source connector instead",
     ),
     NameRule::ignored(
         &[
@@ -238,13 +239,14 @@ pub(super) const VENDOR_SOURCE: &[NameRule] = &[
             "copy.existing.namespace.regex",
         ],
         Exposes,
-        "Klamm does not support pipelines; choose with database and collection, or with the lists of mongodb-source",
+        "Klamm does not support aggregation pipelines; use the database and collection settings, or the include and \
+         exclude lists of mongodb-source",
     )
     .unless_is(&["[]"]),
     NameRule::ignored(
         &["output.format.key", "output.format.value"],
         Misleads,
-        "keys and values are JSON text; mongodb-source sends documents with schemas",
+        "keys and values are always JSON text; use the mongodb-source connector for documents with schemas",
     )
     .unless_is(&["json"]),
     NameRule::ignored(&["topic.namespace.map", "topic.mapper"], Misleads, "use the transform RegexRouter")
@@ -281,7 +283,7 @@ pub(super) const VENDOR_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["writemodel.strategy"],
         Misleads,
-        "a record replaces the document of its _id",
+        "a record always replaces the document with the same _id",
     )
     .unless_is(&[
         "com.mongodb.kafka.connect.sink.writemodel.strategy.DefaultWriteModelStrategy",
@@ -290,7 +292,7 @@ pub(super) const VENDOR_SINK: &[NameRule] = &[
     NameRule::ignored(
         &["change.data.capture.handler"],
         Misleads,
-        "mongodb-sink applies change events",
+        "use the mongodb-sink connector to apply change events",
     ),
     NameRule::ignored(
         &[

@@ -87,7 +87,7 @@ impl Server {
         let password = |name| {
             Setting::password(format!("mongodb.ssl.{name}.password"))
                 .optional()
-                .doc("Its password.")
+                .doc("The password of the key store or trust store.")
         };
         ConfigDef::new()
             .define(
@@ -97,7 +97,7 @@ impl Server {
             .define(Directory::setting())
             .define(flag(
                 "mongodb.ssl.enabled",
-                "The same as tls=true in the connection string.",
+                "Whether to connect with TLS; equivalent to tls=true in the connection string.",
             ))
             .define(flag(
                 "mongodb.ssl.invalid.hostname.allowed",
@@ -108,7 +108,10 @@ impl Server {
                 "Trusted CA certificates, as JKS, PKCS#12 or PEM.",
             ))
             .define(password("truststore"))
-            .define(store("keystore", "The client's key and certificate."))
+            .define(store(
+                "keystore",
+                "Key store with the client's private key and certificate.",
+            ))
             .define(password("keystore"))
             .define(
                 Setting::string("mongodb.user")
@@ -118,7 +121,7 @@ impl Server {
             .define(
                 Setting::password("mongodb.password")
                     .optional()
-                    .doc("Its password."),
+                    .doc("The user's password."),
             )
             .define(
                 Setting::string("mongodb.authsource")
@@ -137,7 +140,7 @@ impl Server {
         let password = |name| {
             Setting::password(format!("connection.ssl.{name}Password"))
                 .optional()
-                .doc("Its password.")
+                .doc("The password of the key store or trust store.")
         };
         ConfigDef::new()
             .define(
@@ -150,7 +153,10 @@ impl Server {
                 "Trusted CA certificates, as JKS, PKCS#12 or PEM.",
             ))
             .define(password("truststore"))
-            .define(store("keystore", "The client's key and certificate."))
+            .define(store(
+                "keystore",
+                "Key store with the client's private key and certificate.",
+            ))
             .define(password("keystore"))
     }
 
@@ -441,7 +447,8 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
 
     if has_stores && has_authorities {
         return Err(Error::config(
-            "tlsCAFile cannot be combined with a store; name that file in mongodb.ssl.truststore",
+            "tlsCAFile cannot be combined with a key store or trust store; specify the CA file in \
+             mongodb.ssl.truststore instead",
         ));
     }
     if has_stores {

@@ -60,7 +60,7 @@ struct Answer {
 
 impl Directory {
     pub(super) fn setting() -> Setting {
-        let doc = "ADDRESS:PORT of the name servers for mongodb+srv://, unless they are those of /etc/resolv.conf.";
+        let doc = "DNS servers for mongodb+srv:// lookups, as ADDRESS:PORT; the default is those in /etc/resolv.conf.";
         Setting::list(NAME_SERVERS).default("").doc(doc)
     }
 

@@ -118,7 +118,7 @@ impl Url {
         }
 
         let advice = if is("readPreference") {
-            "the connectors use the primary"
+            "the connectors always read from the primary"
         } else if is("tlsCertificateKeyFile") {
             "specify the client certificate in mongodb.ssl.keystore"
         } else if is("tlsInsecure") || is("tlsAllowInvalidCertificates") {

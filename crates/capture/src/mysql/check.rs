@@ -187,7 +187,7 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
     }
 
     let remedy = if database.capture.common.coverage.is_copy() {
-        "; the copy reads such a table again after them"
+        "; the database copy reads such a table again after a cascading change"
     } else {
         ""
     };
@@ -252,7 +252,7 @@ async fn table(database: &mut Database<'_>, name: &Name) -> Result<Option<Proble
         Ok(true) => Ok(None),
         Ok(false) => {
             let result = if is_copy {
-                "each change causes all its rows to be read again"
+                "each change causes the whole table to be read again"
             } else {
                 "its records have none"
             };
@@ -285,7 +285,7 @@ async fn try_table(database: &mut Database<'_>, name: &Name) -> Result<bool, Err
     let table = database
         .table(
             name,
-            &definition.ok_or_else(|| Error::data("its definition is not understood"))?,
+            &definition.ok_or_else(|| Error::data("its table definition cannot be parsed"))?,
         )
         .await?;
 

@@ -14,7 +14,7 @@ use super::database::Database;
 use super::position::Position;
 use super::wire::literal;
 
-const RESTORED: &str = "as after a restore or a reset";
+const RESTORED: &str = "which can happen after a restore or a reset";
 pub(super) const ANONYMOUS: &str = "gtid_mode was not ON for some transactions after the stored offset, and the server \
     does not send them while it is. To continue without a gap, run `SET GLOBAL gtid_mode = ON_PERMISSIVE;`, restart \
     the \
@@ -64,7 +64,8 @@ pub(super) async fn adopt(
         Some(gtids) => check_gtids(database, gtids, &position.begun(), is_same).await?,
         None if is_same => check_place(&position.place, &files),
         None => Some(format!(
-            "the offsets belong to the server {}, and this is {}; only a GTID position is valid on another server",
+            "the offsets belong to the server {}, but the connector is connected to {}; only a GTID position is valid \
+             on another server",
             position.server.as_deref().unwrap_or_default(),
             database.id
         )),

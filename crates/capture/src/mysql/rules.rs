@@ -18,13 +18,13 @@ pub(super) const SOURCE: &[NameRule] = &[
     NameRule::ignored(
         &["gtid.source.includes", "gtid.source.excludes"],
         Exposes,
-        "the changes of all servers are captured",
+        "changes from all source servers are always captured",
     )
     .unless_is(&[".*"]),
     NameRule::ignored(
         &["gtid.ignore.on.recovery"],
         Misleads,
-        "GTIDs are used if the offset has them",
+        "GTIDs are always used if the stored offset contains them",
     )
     .unless_is(&["false"]),
     NameRule::ignored(
@@ -76,7 +76,7 @@ pub(super) const SOURCE: &[NameRule] = &[
             "inconsistent.schema.handling.mode",
         ],
         klamm_connect_api::config::Harm::Unknown,
-        "event.processing.failure.handling.mode decides about all rows that cannot be read",
+        "event.processing.failure.handling.mode applies to all rows that cannot be read",
     )
     .unless_is(&["fail"]),
 ];

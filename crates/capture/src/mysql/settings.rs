@@ -119,9 +119,10 @@ impl Capture {
                     "A server id that no replica uses; derived from the connector's name by default.",
                 ),
             )
-            .define(choice("snapshot.mode", SNAPSHOT_MODES).doc("initial reads the existing rows first."))
+            .define(choice("snapshot.mode", SNAPSHOT_MODES).doc("With initial, the existing rows are read before \
+                changes are streamed."))
             .define(choice("snapshot.locking.mode", LOCKING_MODES).doc(
-                "Unless none, a snapshot of MySQL may block writes for a second to find its position.",
+                "Unless this is none, a MySQL snapshot may block writes for a second to determine its binlog position.",
             ))
             .define(choice("time.precision.mode", TIME_MODES).doc("How DATE, TIME and DATETIME are represented."))
             .define(
@@ -134,11 +135,14 @@ impl Capture {
                     .at_least(0)
                     .doc("Number of records buffered until their transaction commits; at least 1000."),
             )
-            .define(flag("enable.time.adjuster", "true", "The years 0 to 99 become 1970 to 2069."))
-            .define(flag("include.schema.changes", "true", "Schema changes go to the topic PREFIX."))
-            .define(flag(ONLY_CAPTURED, "false", "That topic leaves out the tables that are not captured."))
-            .define(flag("include.query", "false", "Events have their statement, if the server logs it."))
-            .define(flag("table.ignore.builtin", "true", "Leaves out the databases mysql and sys."))
+            .define(flag("enable.time.adjuster", "true", "Whether the two-digit years 0 to 99 are converted to 1970 to \
+                2069."))
+            .define(flag("include.schema.changes", "true", "Whether schema changes are written to the topic named by \
+                topic.prefix."))
+            .define(flag(ONLY_CAPTURED, "false", "Whether the schema change topic omits tables that are not captured."))
+            .define(flag("include.query", "false", "Whether change events include the original SQL statement, if the \
+                server logs it."))
+            .define(flag("table.ignore.builtin", "true", "Whether the built-in databases mysql and sys are ignored."))
     }
 
     /// `connector` is `mysql` or `mariadb`, as events name it.
@@ -298,8 +302,8 @@ impl Capture {
             return;
         }
         let message = format!(
-            "the table {table} is stopped, and its changes are left out: {reason}. Fix that, and ask for a snapshot of \
-             it with snapshot.request.tables and snapshot.request.id, or with a signal"
+            "the table {table} is stopped, and its changes are not captured: {reason}. Fix that, and ask for a \
+             snapshot of it with snapshot.request.tables and snapshot.request.id, or with a signal"
         );
         self.warnings.set(&stop_subject(table), &message);
     }

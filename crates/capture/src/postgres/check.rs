@@ -159,8 +159,8 @@ impl Check<'_> {
 
         if row.text(4).contains('*') {
             self.problems.push(Problem::warning(
-                "synchronous_standby_names has *, so while no standby is connected, a confirmation of the slot can \
-                 release commits that wait for one; name the standbys",
+                "synchronous_standby_names has *, so while no standby is connected, this connector can count as a \
+                 synchronous standby and acknowledge commits; list the standbys by name",
             ));
         }
 
@@ -257,9 +257,9 @@ impl Check<'_> {
         }
 
         let reason = if may_run {
-            "the role may not change that; run this as the owner of the tables"
+            "the connector's role is not allowed to change the publication; run this as the owner of the tables"
         } else {
-            "publication.autocreate.mode leaves that to you"
+            "with this publication.autocreate.mode, you must change the publication yourself"
         };
 
         let lack = if found.id.is_some() {

@@ -402,7 +402,9 @@ impl CheckedTables {
     fn from_offset(offset: &Map) -> Result<Self, Error> {
         let packed = offset.get("hidden").and_then(Value::as_str);
         let secrets: Secrets = packed.and_then(unpack).ok_or_else(|| {
-            Error::halt("the stored state of hidden columns is malformed; remove that offset")
+            Error::halt(
+                "the connector offset that tracks hidden columns is malformed; remove that offset",
+            )
         })?;
         // No table is checked while nothing is hidden, so the ids are outdated then.
         if secrets.is_empty() {

@@ -109,7 +109,7 @@ pub(super) fn check_log(
         Some(slot) if slot.is_invalid => invalid_slot(slot_name),
         // PostgreSQL would silently skip all changes up to a position that it has not reached.
         _ if system.end_lsn < commit_lsn => {
-            "the stored offset lies beyond the end of PostgreSQL's log, as after a restore"
+            "the stored offset lies beyond the end of PostgreSQL's log, which can happen after a restore"
                 .to_owned()
         }
         _ if publication.id.is_none() => {
@@ -121,7 +121,7 @@ pub(super) fn check_log(
 
 pub(super) fn invalid_slot(name: &str) -> String {
     format!(
-        "PostgreSQL has invalidated the replication slot {name}, as it does beyond max_slot_wal_keep_size"
+        "PostgreSQL has invalidated the replication slot {name}, which happens when max_slot_wal_keep_size is exceeded"
     )
 }
 
@@ -138,12 +138,12 @@ impl Identity {
     ) -> Result<(), String> {
         Err(if system.id != self.system {
             format!(
-                "the offsets belong to the PostgreSQL system {}, and this is {}",
+                "the offsets belong to the PostgreSQL system {}, but the connector is connected to {}",
                 self.system, system.id
             )
         } else if system.timeline < self.timeline {
             format!(
-                "the offsets belong to timeline {}, and the server is on {}, as after a restore",
+                "the offsets belong to timeline {}, and the server is on {}, which can happen after a restore",
                 self.timeline, system.timeline
             )
         } else if slot_name != self.slot {
@@ -274,8 +274,8 @@ impl Identity {
     pub(super) fn stop_reasons(&self) -> impl Iterator<Item = String> {
         let lost = self.tables.iter().filter(|(_, id)| **id == LOST).map(|((schema, table), _)| {
             format!(
-                "{schema}.{table} was replaced, has left the publication or was changed under another name, so its \
-                 copies may lack changes and keep deleted rows"
+                "{schema}.{table} was replaced, has left the publication or was changed under another name, so \
+                 downstream data may lack changes and keep deleted rows"
             )
         });
         lost.chain(self.stopped.values().cloned())

@@ -36,7 +36,7 @@ pub(super) const SOURCE: &[NameRule] = &[
             "column.blacklist",
         ],
         Exposes,
-        "its current name ends in include.list or exclude.list",
+        "the setting was renamed, and now ends in include.list or exclude.list",
     ),
     NameRule::ignored(
         &[
@@ -44,13 +44,13 @@ pub(super) const SOURCE: &[NameRule] = &[
             "snapshot.include.collection.list",
         ],
         Exposes,
-        "a snapshot has all published rows, so filter them in the publication",
+        "a snapshot always includes all published rows, so filter them in the publication",
     ),
     crate::engine::SERVER_NAME_RULE,
     NameRule::ignored(
         &["time.precision.mode"],
         Misleads,
-        "times and timestamps are in microseconds",
+        "times and timestamps always have microsecond precision",
     ),
     NameRule::ignored(&["binary.handling.mode"], Misleads, REMOVE).unless_is(&["bytes"]),
     NameRule::ignored(&["interval.handling.mode"], Misleads, "intervals are text")
@@ -121,7 +121,7 @@ pub(super) static DEBEZIUM_SOURCE: LazyLock<Vec<NameRule>> = LazyLock::new(|| {
         NameRule::ignored(
             &["slot.drop.on.stop"],
             Misleads,
-            "that would lose changes; drop the slot yourself",
+            "dropping the slot on stop would lose changes; drop it manually when it is no longer needed",
         )
         .unless_is(&["false"]),
         NameRule::ignored(
@@ -132,7 +132,7 @@ pub(super) static DEBEZIUM_SOURCE: LazyLock<Vec<NameRule>> = LazyLock::new(|| {
         NameRule::ignored(
             &["database.initial.statements"],
             Misleads,
-            "use ALTER ROLE with SET",
+            "set session parameters with ALTER ROLE ... SET instead",
         ),
         NameRule::ignored(
             &["database.sslfactory"],
@@ -143,13 +143,13 @@ pub(super) static DEBEZIUM_SOURCE: LazyLock<Vec<NameRule>> = LazyLock::new(|| {
         NameRule::ignored(
             &["flush.lsn.source", "lsn.flush.mode"],
             Misleads,
-            "the connector advances its slot",
+            "the connector always advances its replication slot",
         )
         .unless_is(&["true", "connector", "connector_and_driver"]),
         NameRule::ignored(
             &["offset.mismatch.strategy"],
             Misleads,
-            "a slot that is ahead halts the task",
+            "the task always stops if the replication slot is ahead of the stored offset",
         )
         .unless_is(&["no_validation", "trust_offset"]),
         NameRule::ignored(&["xmin.fetch.interval.ms"], Misleads, "source.xmin is null")

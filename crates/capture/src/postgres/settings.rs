@@ -73,18 +73,20 @@ impl Capture {
         let flag = |name, doc| Setting::boolean(name).default("false").doc(doc);
         let publications = |values| {
             choice("publication.autocreate.mode", values)
-                .doc("filtered adds the selected tables to the publication.")
+                .doc("How the publication is created; with filtered, the selected tables are added to it.")
         };
 
         let shared = Server::config()
             .and(CommonSettings::basic_config("SCHEMA"))
             .and(Filter::config("schema", "SCHEMA"))
             .define(
-                choice("snapshot.mode", SNAPSHOTS).doc("initial reads the existing rows first."),
+                choice("snapshot.mode", SNAPSHOTS).doc("With initial, the existing rows are read before changes are \
+                    streamed."),
             )
             .define(flag(
                 "slot.failover",
-                "Standbys of PostgreSQL 17 and newer keep a copy of the slot.",
+                "Whether the replication slot is synchronised to standbys, so that it survives a failover; requires \
+                 PostgreSQL 17.",
             ))
             .define(
                 choice("decimal.handling.mode", &["precise", "string", "double"])
@@ -92,7 +94,7 @@ impl Capture {
             )
             .define(
                 choice("array.handling.mode", &["array", "string"])
-                    .doc("string keeps arrays as PostgreSQL prints them."),
+                    .doc("How array columns are represented; string keeps PostgreSQL's text form."),
             );
 
         let slot = Setting::string("slot.name");
@@ -101,12 +103,12 @@ impl Capture {
             Style::Released => shared
                 .define(
                     slot.optional()
-                        .doc("klamm_ and the connector's name, unless set."),
+                        .doc("The replication slot name; the default is klamm_ followed by the connector's name."),
                 )
                 .define(
                     publication
                         .optional()
-                        .doc("The name of the slot, unless set."),
+                        .doc("The publication name; the default is the replication slot's name."),
                 )
                 .define(publications(&[
                     "filtered",
@@ -134,11 +136,11 @@ impl Capture {
                 ]))
                 .define(flag(
                     "publish.via.partition.root",
-                    "Partitions' changes go to their table's topic.",
+                    "Whether changes to table partitions are written to the parent table's topic.",
                 ))
                 .define(flag(
                     "include.unknown.datatypes",
-                    "Columns of other types are sent as bytes.",
+                    "Whether columns of unsupported types are sent as bytes instead of being omitted.",
                 ))
                 .define(
                     choice("interval.handling.mode", &["numeric", "string"])
@@ -157,7 +159,7 @@ impl Capture {
                 .define(
                     Setting::list(AUTOSET)
                         .default("")
-                        .doc("Entries such as public.orders:FULL."),
+                        .doc("Tables whose replica identity is set automatically, such as public.orders:FULL."),
                 ),
         }
     }
@@ -303,7 +305,7 @@ fn full_identities(config: &Config) -> Result<Patterns, Error> {
         _ => Err(Error::invalid_value(
             AUTOSET,
             entry,
-            "only FULL is set; set other identities with ALTER TABLE",
+            "only FULL can be set automatically; set other replica identities with ALTER TABLE",
         )),
     };
     let patterns: Result<Vec<_>, _> = config

@@ -78,8 +78,8 @@ impl<'c> Table<'c> {
                 && common.includes_column(&relation.name.0, &relation.name.1, &column.name)?
             {
                 let message = format!(
-                    "{name}.{} has the type {}, which events leave out; set include.unknown.datatypes=true, or name it \
-                     in column.exclude.list",
+                    "{name}.{} has the type {}, which is omitted from change events; set \
+                     include.unknown.datatypes=true, or name it in column.exclude.list",
                     column.name, described.type_name
                 );
                 capture.warnings.set(&format!("types of {name}"), &message);
@@ -116,7 +116,7 @@ impl<'c> Table<'c> {
                 .any(|index| !relation.columns[*index].is_key)
         {
             let message = format!(
-                "the deletes of {name} lack a column of their key; give it REPLICA IDENTITY FULL"
+                "the delete events of {name} lack a key column; give the table REPLICA IDENTITY FULL"
             );
             capture.warnings.set(&format!("key of {name}"), &message);
         }
@@ -367,7 +367,7 @@ impl<'c> Table<'c> {
 
         // A copy refuses errors.tolerance, and reads the table again by itself.
         let advice = if self.capture.common.coverage.is_copy() {
-            format!("correct it, or give the copy the setting source.{setting}")
+            format!("correct the value, or add the setting source.{setting} to the database copy")
         } else if is_key {
             format!("set {setting}")
         } else {

@@ -112,7 +112,7 @@ pub(super) async fn run(capture: &Capture, shared: &SharedWatch, is_stalled: &At
                 Err(error) => {
                     capture.warnings.set(
                         SUBJECT,
-                        &format!("a new or replaced table would go unnoticed for now: {error}"),
+                        &format!("cannot check for new or replaced tables at the moment: {error}"),
                     );
                 }
             }

@@ -76,7 +76,7 @@ impl Start {
         if self.from_env {
             return Ok(container::load_from_variables(options)?);
         }
-        container::warn_of_unread_variables("klamm start --from-env reads them");
+        container::warn_of_unread_variables("use klamm start --from-env to read them");
         Ok(process::load_settings(&options)?)
     }
 }

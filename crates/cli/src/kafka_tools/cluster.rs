@@ -135,7 +135,8 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
             flags.controllers().is_some(),
         ),
         _ => Err(Failure::new(
-            "kafka-cluster has api-versions, cluster-id and list-endpoints here; see klamm broker decommission",
+            "Klamm's kafka-cluster supports only api-versions, cluster-id and list-endpoints; see klamm broker \
+             decommission",
         )),
     }
 }
@@ -186,7 +187,7 @@ fn endpoints(nodes: &[ClusterNode], are_controllers: bool) -> Result<(), Failure
 pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
     if flags.words != ["describe"] {
         return Err(Failure::new(
-            "kafka-metadata-quorum has describe here; klamm quorum adds and removes voters",
+            "Klamm's kafka-metadata-quorum supports only describe; use klamm quorum to add and remove voters",
         ));
     }
     let action = flags.action(&["status", "replication"])?;

@@ -118,13 +118,13 @@ fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
         match option {
             _ if is_long && short.is_some() => {
                 return Err(Failure::new(format!(
-                    "--{option} does not go with the options --entity-*"
+                    "--{option} cannot be combined with the --entity-* options"
                 )));
             }
             // An unset variable in a script must not turn one broker into all.
             "entity-name" | "broker" if value.is_empty() => {
                 return Err(Failure::new(format!(
-                    "--{option} is empty; --entity-default names the default"
+                    "--{option} is empty; use --entity-default for the default entity"
                 )));
             }
             "entity-type" => kinds.push(
@@ -147,7 +147,7 @@ fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
     );
     if kinds.len() != 1 && !is_pair || names.len() > kinds.len() {
         return Err(Failure::new(
-            "give one --entity-type with at most one name; only users and clients go together",
+            "specify one --entity-type with at most one name; only users and clients can be combined",
         ));
     }
 
@@ -236,7 +236,7 @@ async fn describe(
         }
         _ => {
             return Err(Failure::new(format!(
-                "name the {} with --entity-name",
+                "specify the {} with --entity-name",
                 entity.kind
             )));
         }

@@ -72,7 +72,7 @@ fn begin(flags: &Flags) -> Result<Consumer, Failure> {
         || partition.is_some() && (source != "topic" || flags.has("group"))
     {
         return Err(Failure::new(
-            "--offset needs --partition, which goes with --topic and without --group",
+            "--offset needs --partition, which requires --topic and cannot be combined with --group",
         ));
     }
 
@@ -258,7 +258,7 @@ impl Formatter {
                     .into_bytes())
             }
             (Some(bytes), Some(size)) => Err(format!(
-                "the deserializer takes {size} bytes, and there are {}",
+                "the deserializer expects {size} bytes, but received {}",
                 bytes.len()
             )),
         }

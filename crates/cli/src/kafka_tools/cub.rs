@@ -6,7 +6,7 @@ use super::flags::Flags;
 use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "b= bootstrap_broker_list= c= config=";
-const USAGE: &str = "cub has these commands here: kafka-ready -b HOST:PORT [-c FILE] BROKERS SECONDS, and \
+const USAGE: &str = "Klamm's cub supports only these commands: kafka-ready -b HOST:PORT [-c FILE] BROKERS SECONDS, and \
     sr-ready, kr-ready or connect-ready HOST PORT SECONDS";
 const PAUSE: Duration = Duration::from_millis(200);
 

@@ -79,7 +79,7 @@ fn command(flags: &Flags) -> Result<&'static str, Failure> {
     let mut options = COMMANDS.into_iter().flat_map(|(_, options)| options);
     match options.find(|option| flags.has(option) && !own.contains(option)) {
         Some(option) => Err(Failure::new(format!(
-            "--{option} does not go with {command}"
+            "--{option} cannot be combined with {command}"
         ))),
         None => Ok(command),
     }
@@ -110,7 +110,7 @@ async fn describe(flags: &Flags) -> Result<(), Failure> {
 async fn of_node(flags: &Flags, admin: &Admin, id: i32) -> Result<Features, Failure> {
     let Some(node) = serving(admin).await?.into_iter().find(|node| node.id == id) else {
         return Err(Failure::new(format!(
-            "--node-id: node {id} is down or unknown; a controller is asked with --bootstrap-controller"
+            "--node-id: node {id} is down or unknown; use --bootstrap-controller to query a controller"
         )));
     };
     let response = versions_of(flags, admin, &node).await?;
@@ -150,7 +150,7 @@ async fn change(flags: &Flags, verb: &str) -> Result<(), Failure> {
     let levels = match flags.value("release-version")? {
         Some(_) if flags.has("metadata") || flags.has("feature") => {
             return Err(Failure::new(
-                "--release-version does not go with --metadata or --feature",
+                "--release-version cannot be combined with --metadata or --feature",
             ));
         }
         Some(name) => levels_of(release(name)?, verb),

@@ -189,7 +189,9 @@ impl Flags {
     /// Names the arguments that Kafka's tools pass over in silence, as the 2 of `--broker-list 1, 2`.
     pub(super) fn note_ignored_words(&self) {
         for word in &self.words {
-            note(&format!("'{word}' belongs to no option, and is ignored"));
+            note(&format!(
+                "'{word}' is not the value of any option, and is ignored"
+            ));
         }
     }
 
@@ -282,7 +284,7 @@ fn find(options: &'static str, name: &str) -> Result<&'static str, Failure> {
             "Klamm has no ZooKeeper; give --bootstrap-server",
         )),
         _ => Err(Failure::new(format!(
-            "{name} is not a recognized option; --help lists those that Klamm takes"
+            "{name} is not a recognized option; --help lists the options that Klamm supports"
         ))),
     }
 }

@@ -208,7 +208,8 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
         ("run" | "entrypoint", _) => own(&["container", "start"], rest),
         (STORAGE, ["format" | "random-uuid", ..]) => own(&[], rest),
         (STORAGE, _) => Invocation::Refused(Failure::new(
-            "kafka-storage has format and random-uuid here; kafka-features has version-mapping and feature-dependencies",
+            "Klamm's kafka-storage supports only format and random-uuid; use kafka-features for version-mapping and \
+             feature-dependencies",
         )),
         (SERVER_START, [file, rest @ ..]) if !file.starts_with('-') => {
             let rest: Vec<_> = rest
@@ -221,7 +222,7 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
             "kafka-server-start takes FILE [--override NAME=VALUE]...; instead of -daemon, end the line with &",
         )),
         ("kafka-cluster", ["unregister", ..]) => Invocation::Refused(Failure::new(
-            "kafka-cluster has no unregister here; use `klamm broker decommission`",
+            "Klamm's kafka-cluster does not support unregister; use `klamm broker decommission`",
         )),
         // `klamm group` makes the changes, and understands Kafka's flags. It gets `--yes`, since Kafka's tool asks no
         // question.
@@ -376,7 +377,7 @@ mod tests {
             ),
             (
                 "kafka-configs --alter --entity-type users --client c --entity-name u",
-                "does not go with",
+                "cannot be combined with",
             ),
         ];
         for (line, reason) in table {

@@ -64,7 +64,7 @@ fn format(flags: &Flags) -> Result<TextFormat, Failure> {
 
     if given.is_on("ignore.error", false) {
         return Err(Failure::new(
-            "ignore.error is not supported: a line without its separators ends the input",
+            "ignore.error is not supported: the producer stops at a line that lacks a separator",
         ));
     }
     given.warn_of_rest();

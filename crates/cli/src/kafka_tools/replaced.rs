@@ -31,7 +31,7 @@ const REPLACED: [(&str, &str); 27] = [
     ("kafka-jmx", "`klamm top`, or a node's /metrics"),
     (
         "kafka-metadata-shell",
-        "`klamm log dump --records` on the folder __cluster_metadata-0",
+        "`klamm log dump --records` on the directory __cluster_metadata-0",
     ),
     ("kafka-producer-perf-test", LOAD_TEST),
     ("kafka-replica-verification", "`klamm cluster scrub`"),

@@ -32,7 +32,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let action = flags.action(&["list", "describe", "create", "alter", "delete"])?;
     if action != "create" && (flags.has("config") || flags.has("replication-factor")) {
         return Err(Failure::new(
-            "--config and --replication-factor go with --create; kafka-configs changes settings",
+            "--config and --replication-factor require --create; use kafka-configs to change settings",
         ));
     }
     flags.only_with(&["partitions", "replica-assignment"], &["create", "alter"])?;

@@ -185,7 +185,7 @@ const SETTINGS: &[Setting<ProducerConfig>] = &[
     Setting {
         name: "transactional.id",
         set: |c, v| match v {
-            "" => Err("it must not be empty".to_owned()),
+            "" => Err("the value must not be empty".to_owned()),
             id => {
                 c.transactional_id = Some(id.to_owned());
                 Ok(())

@@ -144,7 +144,7 @@ impl fmt::Display for FailedRecord {
             self.causes()
         )?;
         if let Some(error) = &self.unwritten {
-            write!(f, "; its dead letter was not written: {error}")?;
+            write!(f, "; its dead-letter record was not written: {error}")?;
         }
         Ok(())
     }

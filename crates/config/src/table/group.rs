@@ -8,9 +8,10 @@ settings! { pub(super) GROUP:
     int "consumer.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.consumer.heartbeat.interval.ms"):
         "Heartbeat interval sent to consumers.";
     int "consumer.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.consumer.assignment.interval.ms"):
-        "Shortest time between two assignments.";
+        "Minimum interval between two assignment computations for this consumer group.";
     boolean "consumer.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.consumer.assignor.offload.enable"), internal():
-        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
+        "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
+         coordinator.";
     int "share.session.timeout.ms" = "45000", at_least(1), per_resource, done, broker("group.share.session.timeout.ms"):
         "A share consumer without a heartbeat for this long leaves the group.";
     int "share.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.share.heartbeat.interval.ms"):
@@ -28,9 +29,10 @@ settings! { pub(super) GROUP:
     boolean "share.renew.acknowledge.enable" = "true", any, per_resource, done:
         "Let share consumers renew their record locks.";
     int "share.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.share.assignment.interval.ms"):
-        "Shortest time between two assignments.";
+        "Minimum interval between two assignment computations for this share group.";
     boolean "share.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.share.assignor.offload.enable"), internal():
-        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
+        "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
+         coordinator.";
     int "streams.session.timeout.ms" = "45000", at_least(1), per_resource, done, broker("group.streams.session.timeout.ms"):
         "A streams client without a heartbeat for this long leaves the group.";
     int "streams.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.streams.heartbeat.interval.ms"):
@@ -40,13 +42,14 @@ settings! { pub(super) GROUP:
     int "streams.initial.rebalance.delay.ms" = "3000", at_least(0), per_resource, done, broker("group.streams.initial.rebalance.delay.ms"):
         "How long the group waits for more members before its first rebalance.";
     int "streams.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.streams.assignment.interval.ms"):
-        "Shortest time between two assignments.";
+        "Minimum interval between two assignment computations for this streams group.";
     boolean "streams.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.streams.assignor.offload.enable"), internal():
-        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
+        "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
+         coordinator.";
     int "streams.task.offset.interval.ms" = "60000", at_least(1), per_resource, done, broker("group.streams.task.offset.interval.ms"), internal():
         "How often clients report the offsets of their tasks.";
     int "streams.num.warmup.replicas" = "2", at_least(0), per_resource, moot, broker("group.streams.num.warmup.replicas"), internal():
-        "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
+        "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
     list "streams.rack.aware.assignment.tags" = "", any, per_resource, done, broker("group.streams.rack.aware.assignment.tags"):
         "Client tags over which standby replicas are spread.";
     long "streams.acceptable.recovery.lag" = "10000", at_least(0), per_resource, done, broker("group.streams.acceptable.recovery.lag"), internal():
@@ -56,24 +59,28 @@ settings! { pub(super) GROUP:
     string "errors.deadletterqueue.topic.name" = "", any, per_resource, done:
         "Dead-letter topic for records that a share group cannot process; if empty, they are dropped.";
     boolean "errors.deadletterqueue.copy.record.enable" = "false", any, per_resource, done:
-        "Write the whole record to the dead-letter topic, not only where it came from.";
+        "Whether dead-letter records include the original record, and not only its topic, partition and offset.";
     boolean "klamm.share.dead.letters.lossless" = "false", any, per_resource, done, when_set():
-        "Dead-letter records keep the original key, value and headers, and a record stays unfinished until its dead-letter record is written.";
+        "Whether dead-letter records keep the original key, value and headers, and a failed record stays \
+         unacknowledged until its dead-letter record is written.";
     long "klamm.share.retry.backoff.ms" = "0", between(0, 86_400_000), per_resource, done, when_set():
-        "How long a released or expired record waits before its second delivery; each further wait is twice as long. 0 is no wait.";
+        "Backoff before a share group redelivers a released or expired record; it doubles with each further attempt. 0 \
+         disables it.";
     long "klamm.share.retry.backoff.max.ms" = "900000", between(1, 604_800_000), per_resource, done, when_set():
-        "The longest wait of a record between two deliveries. It is never below the first wait.";
+        "Maximum backoff before a share group redelivers a record. It is never less than \
+         `klamm.share.retry.backoff.ms`.";
     int "klamm.share.retry.backoff.jitter.percent" = "0", between(0, 100), per_resource, done, when_set():
-        "Shortens each record's wait by up to this share, so that records that failed together do not come back together.";
+        "Randomly shortens each redelivery backoff by up to this percentage, so that records that failed together are \
+         not redelivered together.";
     int "klamm.streams.session.timeout.ms" = "0", at_least(0), per_resource, done, when_set():
         "Overrides `streams.session.timeout.ms` without the broker's bounds, for a quick fail-over. The effective minimum is 1 s; 0 disables it.";
 }
 
 settings! { pub(super) CLIENT_METRICS:
     list "metrics" = "", any, per_resource, done:
-        "Prefixes of the metrics that clients push; `*` is all, empty is none.";
+        "Prefixes of the metrics that clients push to the broker; `*` selects all metrics, and an empty list none.";
     int "interval.ms" = "300000", between(100, 3_600_000), per_resource, done:
         "How often clients push.";
     list "match" = "", client_match, per_resource, done:
-        "Which clients push, as `selector=regex,…`.";
+        "Selects the clients that push metrics, as `selector=regex,…`.";
 }

@@ -4,17 +4,17 @@ use crate::setting::settings;
 
 settings! { pub(super) CLASSIC_GROUPS:
     list "group.coordinator.rebalance.protocols" = "classic,consumer,streams", some_of("consumer", "classic", "share", "streams"), read_only, done:
-        "Group protocols that are served.";
+        "The enabled group rebalance protocols.";
     int "group.coordinator.threads" = "4", at_least(1), read_only, moot:
-        "Kafka's threads of the group coordinator.";
+        "Number of group coordinator threads in Kafka.";
     int "group.coordinator.background.threads" = "2", at_least(1), read_only, moot:
-        "Kafka's threads for regular expressions and assignments.";
+        "Number of threads that Kafka's group coordinator uses for regular expressions and assignments.";
     int "group.coordinator.append.linger.ms" = "-1", at_least(-1), read_only, moot:
         "Kafka's linger time for batching records; Klamm appends them at once.";
     int "offsets.commit.timeout.ms" = "5000", at_least(1), read_only, done:
-        "How long a commit waits for its replicas.";
+        "How long an offset commit waits to be replicated.";
     int "offsets.load.buffer.size" = "5242880", at_least(1), read_only, moot:
-        "Kafka's read size when it loads groups; Klamm replays its log in place.";
+        "Size of the buffer with which Kafka loads groups; Klamm does not need one.";
     short "offsets.topic.replication.factor" = "3", at_least(1), read_only, done:
         "Replicas of `__consumer_offsets`.";
     int "offsets.topic.num.partitions" = "50", at_least(1), read_only, done:
@@ -26,7 +26,7 @@ settings! { pub(super) CLASSIC_GROUPS:
     int "group.coordinator.cached.buffer.max.bytes" = "1048588", at_least(524_288), cluster_wide, moot:
         "Largest write buffer that the coordinator keeps for its next write.";
     int "offset.metadata.max.bytes" = "4096", any, read_only, done:
-        "Longest text that may be committed with an offset.";
+        "Maximum size of the metadata string in an offset commit.";
     int "offsets.retention.minutes" = "10080", at_least(1), read_only, done:
         "Committed offsets are dropped this long after their group became empty.";
     long "offsets.retention.check.interval.ms" = "600000", at_least(1), read_only, done:
@@ -61,13 +61,14 @@ settings! { pub(super) CONSUMER_GROUPS:
     string "group.consumer.migration.policy" = "bidirectional", one_of_any_case("DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"), read_only, done:
         "Which conversions between classic and consumer groups are allowed while the group has members.";
     int "group.consumer.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
-        "Shortest time between two assignments of a consumer group.";
+        "Minimum interval between two assignment computations for a consumer group.";
     int "group.consumer.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
         "Minimum `consumer.assignment.interval.ms` of a group.";
     int "group.consumer.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
         "Maximum `consumer.assignment.interval.ms` of a group.";
     boolean "group.consumer.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
-        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
+        "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
+         coordinator.";
     int "group.consumer.regex.refresh.interval.ms" = "600000", at_least(10_000), read_only, done, internal():
         "How often topics are matched again with the regular expressions of consumer groups.";
 }

@@ -28,29 +28,29 @@ settings! { pub(super) QUORUM:
     string "sasl.mechanism.controller.protocol" = "GSSAPI", any, read_only, done:
         "SASL mechanism for connections to controllers.";
     long "controller.performance.sample.period.ms" = "60000", at_least(100), read_only, moot, internal():
-        "Time between log lines on the controller's event times.";
+        "Interval at which the controller logs statistics on its event processing times.";
     long "controller.performance.always.log.threshold.ms" = "2000", at_least(0), read_only, moot, internal():
         "Controller events slower than this are always logged.";
     long "server.max.startup.time.ms" = "9223372036854775807", at_least(0), read_only, moot, internal():
-        "Ends a slow start in Kafka's own tests; see `initial.broker.registration.timeout.ms`.";
+        "Startup timeout used in Kafka's own tests; see `initial.broker.registration.timeout.ms`.";
     list "controller.quorum.voters" = "", voters, read_only, done:
         "The fixed set of controllers, as `id@host:port,…`.";
     list "controller.quorum.bootstrap.servers" = "", servers, read_only, done:
         "Where to find the controller quorum, as `host:port,…`; for quorums whose members are kept in the metadata log.";
     int "controller.quorum.election.timeout.ms" = "1000", at_least(0), read_only, done:
-        "A candidate without a result for this long starts another election.";
+        "A controller that has neither won nor lost an election after this long starts another one.";
     int "controller.quorum.fetch.timeout.ms" = "2000", at_least(0), read_only, done:
         "A follower that could not fetch from the leader for this long starts an election.";
     int "controller.quorum.election.backoff.max.ms" = "1000", at_least(0), read_only, done:
-        "Longest random wait before another election, so that candidates do not collide forever.";
+        "Maximum random backoff before a new quorum election, which prevents repeated split votes.";
     int "controller.quorum.append.linger.ms" = "25", at_least(0), read_only, moot:
         "Kafka's linger time for batching records; Klamm appends them at once.";
     int "controller.quorum.request.timeout.ms" = "2000", at_least(0), read_only, done:
         "How long a request to the quorum waits for a response.";
     int "controller.quorum.retry.backoff.ms" = "20", at_least(0), read_only, done:
-        "Wait before a failed request to the quorum is sent again.";
+        "Backoff before a failed request to the controller quorum is retried.";
     boolean "controller.quorum.auto.join.enable" = "false", any, read_only, done:
-        "A controller that is not a voter adds itself to the quorum.";
+        "Whether a controller that is not a voter adds itself to the quorum automatically.";
     int "controller.quorum.fetch.snapshot.max.bytes" = "1048576", at_least(1), read_only, done:
         "Maximum bytes of a metadata snapshot in one FetchSnapshot response.";
     int "controller.quorum.fetch.max.bytes" = "1048576", at_least(1), read_only, done:
@@ -66,9 +66,10 @@ settings! { pub(super) QUORUM:
     long "metadata.log.segment.ms" = "604800000", any, read_only, done:
         "Age at which a segment of the metadata log is closed.";
     long "metadata.max.retention.bytes" = "104857600", any, read_only, done:
-        "Old metadata segments and snapshots beyond this total are deleted, the newest snapshot never.";
+        "Old metadata segments and snapshots are deleted once their total size exceeds this. The newest snapshot is \
+         always kept.";
     long "metadata.max.retention.ms" = "604800000", any, read_only, done:
-        "Metadata segments and snapshots older than this are deleted, the newest snapshot never.";
+        "Metadata segments and snapshots older than this are deleted. The newest snapshot is always kept.";
     int "metadata.max.idle.interval.ms" = "500", at_least(0), read_only, done:
         "An idle controller writes a no-op record this often, unless it is the only node; 0 turns that off.";
     int "internal.metadata.log.segment.bytes" = null, any, read_only, done, internal():
@@ -76,5 +77,5 @@ settings! { pub(super) QUORUM:
     int "internal.metadata.max.batch.size.in.bytes" = "8388608", any, read_only, moot, internal():
         "Largest batch in the metadata log, for Kafka's own tests.";
     long "internal.metadata.delete.delay.millis" = "60000", any, read_only, moot, internal():
-        "Wait before a deleted metadata file leaves the disk, for Kafka's own tests.";
+        "Delay before a deleted metadata file is removed from disk, for Kafka's own tests.";
 }

@@ -4,7 +4,8 @@ use crate::setting::settings;
 
 settings! { pub(super) KLAMM:
     boolean "klamm.acl.wildcard.topics.only" = "false", any, read_only, done:
-        "Whether a [grant on all topics](acls.md#grants-on-all-topics) matches no connector, subject, secret, plug-in or mask.";
+        "Whether a [grant on all topics](acls.md#grants-on-all-topics) applies only to real topics, and not to \
+         connectors, subjects, secrets, plug-ins or console masks.";
     boolean "klamm.balance.enable" = "false", any, cluster_wide, done:
         "Whether the cluster [balances itself](balancing.md): it fills new brokers, relieves full disks, and rebuilds the replicas of a broker that stays offline.";
     int "klamm.balance.disk.max.percent" = "85", between(1, 100), cluster_wide, done:
@@ -12,7 +13,8 @@ settings! { pub(super) KLAMM:
     list "klamm.balance.draining.brokers" = "", any, cluster_wide, done:
         "Set by `klamm broker decommission`: the brokers that are being drained, each with its throttle if it has one.";
     list "klamm.balance.maintenance.brokers" = "", any, cluster_wide, done:
-        "Set by `klamm broker maintenance`: the brokers that lead only where no other replica can.";
+        "Set by `klamm broker maintenance`: the brokers in maintenance, which lead a partition only if no other \
+         replica can.";
     list "klamm.balance.excluded.brokers" = "", any, cluster_wide, done:
         "Ids of brokers that get no replicas from the balancer.";
     list "klamm.balance.excluded.topics" = "", any, cluster_wide, done:
@@ -28,15 +30,17 @@ settings! { pub(super) KLAMM:
     string "klamm.cluster.id" = "", any, read_only, done:
         "The id of the cluster that this node belongs to. If it is set, the node never formats its own directories, and does not start on those of another cluster.";
     string "klamm.console.listener" = "", any, read_only, done:
-        "Address, as `host:port` or `https://host:port`, where the web console is served; empty runs none.";
+        "Address, as `host:port` or `https://host:port`, where the web console is served; if empty, the console is \
+         disabled.";
     string "klamm.console.broker.listener.name" = "", any, read_only, done:
-        "The listener through which the web console reaches the brokers; empty prefers one that asks for a password.";
+        "The listener through which the web console reaches the brokers; if empty, one that requires a password is \
+         preferred.";
     password "klamm.console.connect.url" = null, any, read_only, done:
         "URL of a Connect worker whose connectors the web console shows; it may hold `user:password@`.";
     string "klamm.console.hosts" = "", any, read_only, done:
         "Host names, separated by commas, under which browsers may open the web console, the registry and the metrics, in addition to `localhost`, IP addresses and the machine's name.";
     string "klamm.console.masks.file" = "", any, read_only, done:
-        "File with the rules by which the web console masks fields of records; empty masks nothing.";
+        "File with the rules by which the web console masks fields of records; if empty, nothing is masked.";
     string "klamm.console.oidc.authorization.parameters" = "", any, read_only, done:
         "Further parameters, as `name=value&name=value`, of the web console's login by OpenID Connect, such as `audience` or `resource`.";
     string "klamm.console.oidc.client.id" = "", any, read_only, done:
@@ -60,13 +64,15 @@ settings! { pub(super) KLAMM:
     boolean "klamm.console.read.only" = "false", any, read_only, done:
         "Whether the web console is read-only.";
     password "klamm.console.registry.url" = null, any, read_only, done:
-        "URL of the schema registry with which the web console decodes records; unset takes `klamm.registry.listener`.";
+        "URL of the schema registry with which the web console decodes records; the default is \
+         `klamm.registry.listener`.";
     boolean "klamm.cut.off.detection.enable" = "true", any, read_only, done:
         "Whether a broker that is partitioned from its cluster closes its client connections; with `false` it serves stale metadata, as Kafka does.";
     int "klamm.cut.off.timeout.ms" = "3000", at_least(100), cluster_wide, done:
         "A broker that cannot reach a controller for this long, and gets no response from other brokers either, considers itself partitioned and steps down.";
     boolean "klamm.dead.broker.detection.enable" = "true", any, cluster_wide, done:
-        "Whether the controller fences a broker at once if its ports refuse connections; with `false` it waits for the session, as Kafka does.";
+        "Whether the controller fences a broker immediately if its ports refuse connections; with `false` it waits for \
+         the session timeout, as Kafka does.";
     long "klamm.disk.free.bytes.min" = "1073741824", at_least(0), cluster_wide, done:
         "A log directory is considered nearly full with less free space than this, or than 5 % of its volume if that is less; 0 disables the check.";
     int "klamm.disk.timeout.ms" = "1500", at_least(0), cluster_wide, done:
@@ -76,23 +82,24 @@ settings! { pub(super) KLAMM:
     long "klamm.metadata.reserve.bytes" = "16777216", at_least(0), cluster_wide, done:
         "Disk space reserved for the metadata log to use on a full disk, at most 2 % of its volume; 0 reserves none.";
     string "klamm.metrics.listener" = "", any, read_only, done:
-        "Address, as `host:port`, where `/metrics`, `/health` and `/ready` are served over HTTP; empty serves none.";
+        "Address, as `host:port`, where `/metrics`, `/health` and `/ready` are served over HTTP; if empty, they are \
+         disabled.";
     long "klamm.producer.ids.per.hour.max" = "0", at_least(0), cluster_wide, done:
         "How many [producer ids](limits.md#producer-ids) a broker gives one client within an hour; with 0 there is no limit.";
     list "klamm.rack.subnets" = "", any, cluster_wide, done:
         "The racks of clients by their addresses, as `SUBNET=RACK,…`, so that [`klamm cluster cost`](zones.md#the-bill) can measure their traffic between racks.";
     string "klamm.registry.listener" = "", any, read_only, done:
-        "Address, as `host:port`, where the schema registry is served over HTTP; empty runs none.";
+        "Address, as `host:port`, where the schema registry is served over HTTP; if empty, the registry is disabled.";
     string "klamm.registry.broker.listener.name" = "", any, read_only, done:
         "The listener against which schema registry clients are authenticated; if empty, one that requires a password is preferred.";
     string "klamm.registry.config.file" = "", any, read_only, done:
-        "A file with further settings of the schema registry, as `klamm registry` takes them.";
+        "A file with additional schema registry settings, in the format that `klamm registry` accepts.";
     string "klamm.rest.listener" = "", any, read_only, done:
-        "Address, as `host:port`, where the REST proxy is served over HTTP; empty runs none.";
+        "Address, as `host:port`, where the REST proxy is served over HTTP; if empty, the proxy is disabled.";
     string "klamm.rest.broker.listener.name" = "", any, read_only, done:
         "The listener against which REST proxy clients are authenticated; if empty, one that requires a password is preferred.";
     string "klamm.rest.config.file" = "", any, read_only, done:
-        "A file with further settings of the REST proxy, as `klamm rest` takes them.";
+        "A file with additional REST proxy settings, in the format that `klamm rest` accepts.";
     string "klamm.sasl.oauthbearer.groups.claim.name" = null, any, read_only, done:
         "The claim with a user's groups, which ACLs name as `Group:NAME`; a path such as `realm_access.roles` works too.";
     long "klamm.scrub.bytes.per.second" = "16777216", at_least(0), cluster_wide, done:

@@ -12,17 +12,18 @@ settings! { pub(super) NETWORK:
     int "num.replica.alter.log.dirs.threads" = null, any, read_only, moot:
         "Kafka's threads for moving replicas between log directories; Klamm moves one replica at a time.";
     int "background.threads" = "10", at_least(1), cluster_wide, moot:
-        "Kafka's threads for background work.";
+        "Number of threads that Kafka uses for background tasks.";
     int "request.timeout.ms" = "30000", any, read_only, done:
         "How long a request of this broker to another node waits for a response.";
     long "socket.connection.setup.timeout.ms" = "10000", any, read_only, done:
-        "How long opening a connection to another node may take at first.";
+        "Initial timeout for establishing a connection to another node.";
     long "socket.connection.setup.timeout.max.ms" = "30000", any, read_only, done:
-        "Longest time for opening a connection; the timeout doubles up to it after failures.";
+        "Maximum timeout for establishing a connection; after each failure, the timeout doubles up to this value.";
     list "early.start.listeners" = null, any, read_only, moot:
         "Listeners that an authorizer plugin needs to start; Klamm's ACLs are in the metadata.";
     int "max.incremental.fetch.session.cache.slots" = "1000", at_least(0), read_only, done:
-        "Maximum number of fetch sessions kept; a client beyond them names all its partitions in every request.";
+        "Maximum number of cached fetch sessions; a client without a session lists all its partitions in every fetch \
+         request.";
     int "fetch.max.bytes" = "57671680", at_least(1024), read_only, done:
         "Maximum record bytes in one fetch response; one batch is sent even when it is larger.";
     int "max.request.partition.size.limit" = "2000", at_least(1), read_only, done:
@@ -30,7 +31,7 @@ settings! { pub(super) NETWORK:
     list "listeners" = "PLAINTEXT://:9092", not_empty, per_broker, done:
         "Addresses to listen on, as `NAME://host:port,…`; an empty host means every interface.";
     list "advertised.listeners" = null, not_empty, read_only, done:
-        "Addresses that clients are told to connect to; without it, `listeners`.";
+        "Addresses that clients are told to connect to. If unset, `listeners` applies.";
     string "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", any, per_broker, done:
         "Security protocol of each listener name, as `NAME:PROTOCOL,…`.";
     int "socket.send.buffer.bytes" = "102400", any, read_only, done:
@@ -40,11 +41,11 @@ settings! { pub(super) NETWORK:
     int "socket.request.max.bytes" = "104857600", at_least(1), read_only, done:
         "Largest request; a larger one closes the connection.";
     int "socket.listen.backlog.size" = "50", at_least(1), read_only, done:
-        "Connections that the system may hold until the broker accepts them.";
+        "Maximum number of pending connections that the operating system queues until the broker accepts them.";
     int "max.connections.per.ip" = "2147483647", at_least(0), cluster_wide, done:
         "Maximum number of connections from one address; more are closed.";
     string "max.connections.per.ip.overrides" = "", host_counts, cluster_wide, done:
-        "Other limits for single hosts or addresses, as `host:count,…`.";
+        "Per-host overrides of `max.connections.per.ip`, as `host:count,…`.";
     int "max.connections" = "2147483647", at_least(0), cluster_wide, done, run_time_min(1):
         "Maximum number of concurrent connections; at the limit new ones wait, except inter-broker connections.";
     int "max.connection.creation.rate" = "2147483647", at_least(0), cluster_wide, done, run_time_min(1):

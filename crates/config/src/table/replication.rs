@@ -16,13 +16,14 @@ settings! { pub(super) REPLICATION:
     int "replica.fetch.wait.max.ms" = "500", any, read_only, done:
         "Longest wait of a follower's fetch; less than `replica.lag.time.max.ms`.";
     int "replica.fetch.backoff.ms" = "1000", at_least(0), read_only, done:
-        "A follower's wait after a fetch that failed.";
+        "How long a follower waits before it retries a failed fetch.";
     int "replica.fetch.min.bytes" = "1", any, read_only, done:
         "A follower's fetch waits for this many bytes.";
     int "replica.fetch.response.max.bytes" = "10485760", at_least(0), read_only, done:
         "Maximum bytes in one fetch response to a follower; one batch is sent even when it is larger.";
     int "num.replica.fetchers" = "1", at_least(1), cluster_wide, done:
-        "Connections over which a follower fetches from one leader. Replicas outside the ISR get as many again.";
+        "Number of connections over which a follower fetches from each leader. Replicas outside the ISR use a separate \
+         set of the same size.";
     long "replica.high.watermark.checkpoint.interval.ms" = "5000", any, read_only, done:
         "How often high watermarks are written.";
     int "fetch.purgatory.purge.interval.requests" = "1000", any, read_only, moot:
@@ -34,19 +35,21 @@ settings! { pub(super) REPLICATION:
     boolean "auto.leader.rebalance.enable" = "true", any, read_only, done:
         "Give leadership back to preferred replicas in the background.";
     long "leader.imbalance.check.interval.seconds" = "300", at_least(1), read_only, done:
-        "How often leadership is compared with the preferred replicas.";
+        "How often the controller checks whether partitions are led by their preferred replicas.";
     long "unclean.leader.election.interval.ms" = "300000", at_least(1), read_only, done, internal():
         "How often to check whether leaderless partitions need an unclean election.";
     boolean "unclean.leader.election.enable" = "false", any, cluster_wide, done:
         "Let a replica that is not in sync become leader when no other is left; records may be lost.";
     string "security.inter.broker.protocol" = "PLAINTEXT", one_of("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"), read_only, done:
-        "Security protocol between brokers; `inter.broker.listener.name` takes its place.";
+        "Security protocol between brokers; an alternative to `inter.broker.listener.name`.";
     string "inter.broker.listener.name" = null, any, read_only, done:
         "Listener that brokers use between themselves.";
     string "replica.selector.class" = null, any, read_only, done:
-        "What picks the replica that a consumer reads from: `org.apache.kafka.common.replica.RackAwareReplicaSelector`, or without it the leader.";
+        "Selects the replica that a consumer fetches from: `org.apache.kafka.common.replica.RackAwareReplicaSelector`, \
+         or the leader if unset.";
     boolean "follower.fetch.last.tiered.offset.enable" = "false", any, cluster_wide, done:
-        "A follower that is behind its leader's local log starts at the end of tiered storage.";
+        "Whether a follower that is behind its leader's local log starts replicating after the last offset in tiered \
+         storage.";
     int "min.insync.replicas" = "1", at_least(1), cluster_wide, done:
         "Replicas that must have a record before `acks=all` is acknowledged.";
 }

@@ -20,19 +20,20 @@ settings! { pub(super) SHARE_GROUPS:
     list "group.share.assignors" = "simple", not_empty, read_only, java:
         "Share groups use `simple`, Kafka's only assignor.";
     int "group.share.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
-        "Shortest time between two assignments of a share group.";
+        "Minimum interval between two assignment computations for a share group.";
     int "group.share.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
         "Minimum `share.assignment.interval.ms` of a group.";
     int "group.share.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
         "Maximum `share.assignment.interval.ms` of a group.";
     boolean "group.share.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
-        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
+        "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
+         coordinator.";
     int "group.share.initialize.retry.interval.ms" = "30000", at_least(1), read_only, done, internal():
-        "Wait before a failed initialisation of share state is tried again.";
+        "Backoff before a failed initialisation of share group state is retried.";
     boolean "errors.deadletterqueue.auto.create.topics.enable" = "false", any, cluster_wide, done:
         "Create a share group's dead-letter topic when it does not exist.";
     string "errors.deadletterqueue.topic.name.prefix" = "dlq.", any, cluster_wide, done:
-        "What names of dead-letter topics must begin with; empty allows any.";
+        "Required prefix of dead-letter topic names; if empty, any name is allowed.";
     int "group.share.delivery.count.limit" = "5", between(2, 10), read_only, done:
         "Maximum number of delivery attempts for a record in a share group.";
     int "group.share.max.delivery.count.limit" = "10", between(5, 25), read_only, done:
@@ -68,11 +69,11 @@ settings! { pub(super) SHARE_GROUPS:
     int "share.coordinator.state.topic.segment.bytes" = "104857600", at_least(1), read_only, done:
         "Segment size of `__share_group_state`.";
     int "share.coordinator.threads" = "1", at_least(1), read_only, moot:
-        "Kafka's threads of the share coordinator.";
+        "Number of share coordinator threads in Kafka.";
     int "share.coordinator.snapshot.update.records.per.snapshot" = "500", between(0, 500), read_only, done:
-        "Updates of a share partition between two snapshots of its state.";
+        "Number of updates to a share partition's state between two snapshots.";
     int "share.coordinator.load.buffer.size" = "5242880", at_least(1), read_only, moot:
-        "Kafka's read size when it loads share state; Klamm replays its log in place.";
+        "Size of the buffer with which Kafka loads share group state; Klamm does not need one.";
     int "share.coordinator.state.topic.compression.codec" = "0", any, read_only, done:
         "Compresses the share coordinator's batches of 1 KiB or more. 0 is none, 1 gzip, 2 Snappy, 3 LZ4 and 4 Zstandard.";
     int "share.coordinator.append.linger.ms" = "-1", at_least(-1), read_only, moot:

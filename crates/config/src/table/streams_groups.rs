@@ -24,7 +24,7 @@ settings! { pub(super) STREAMS_GROUPS:
     int "group.streams.initial.rebalance.delay.ms" = "3000", at_least(0), read_only, done:
         "How long a new streams group waits for more members before its first rebalance.";
     int "group.streams.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
-        "Shortest time between two assignments of a streams group.";
+        "Minimum interval between two assignment computations for a streams group.";
     int "group.streams.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
         "Minimum `streams.assignment.interval.ms` of a group.";
     int "group.streams.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
@@ -32,15 +32,16 @@ settings! { pub(super) STREAMS_GROUPS:
     list "group.streams.assignors" = "sticky", not_empty, read_only, java:
         "Streams groups use `sticky`, Kafka's only assignor.";
     boolean "group.streams.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
-        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
+        "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
+         coordinator.";
     int "group.streams.task.offset.interval.ms" = "60000", at_least(1), read_only, done, internal():
         "How often streams clients report the offsets of their tasks.";
     int "group.streams.min.task.offset.interval.ms" = "15000", at_least(1), read_only, done, internal():
         "Minimum `streams.task.offset.interval.ms` of a group.";
     int "group.streams.num.warmup.replicas" = "2", at_least(0), read_only, moot, internal():
-        "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
+        "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
     int "group.streams.max.warmup.replicas" = "20", at_least(0), read_only, moot, internal():
-        "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
+        "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
     list "group.streams.rack.aware.assignment.tags" = "", any, read_only, done:
         "Client tags over which standby replicas are spread.";
     class "group.streams.topology.description.plugin.class" = null, any, read_only, java:

@@ -6,7 +6,7 @@ settings! { pub(super) TRANSACTIONS:
     int "transaction.state.log.min.isr" = "2", at_least(1), read_only, done:
         "`min.insync.replicas` of `__transaction_state`.";
     int "transaction.state.log.load.buffer.size" = "5242880", at_least(1), read_only, moot:
-        "Kafka's read size when it loads transactions; Klamm replays its log in place.";
+        "Size of the buffer with which Kafka loads transactions; Klamm does not need one.";
     short "transaction.state.log.replication.factor" = "3", at_least(1), read_only, done:
         "Replicas of `__transaction_state`.";
     int "transaction.state.log.num.partitions" = "50", at_least(1), read_only, done:
@@ -14,7 +14,8 @@ settings! { pub(super) TRANSACTIONS:
     int "transaction.state.log.segment.bytes" = "104857600", at_least(1), read_only, done:
         "Segment size of `__transaction_state`.";
     boolean "transaction.partition.verification.enable" = "true", any, cluster_wide, done:
-        "Ask the coordinator whether a transaction is open before a partition takes its first record.";
+        "Whether a partition verifies with the coordinator that a transaction is open before it accepts the \
+         transaction's first record.";
     int "producer.id.expiration.ms" = "86400000", at_least(1), cluster_wide, done:
         "A partition discards an idempotent producer's state this long after its last write.";
     int "producer.id.expiration.check.interval.ms" = "600000", at_least(1), read_only, done, internal():
@@ -28,32 +29,32 @@ settings! { pub(super) TRANSACTIONS:
     int "transaction.remove.expired.transaction.cleanup.interval.ms" = "3600000", at_least(1), read_only, done:
         "How often to check for expired transactional ids.";
     boolean "transaction.two.phase.commit.enable" = "false", any, read_only, done:
-        "Allow transactions that an outside coordinator decides.";
+        "Allow two-phase commit, in which an external coordinator decides a transaction's outcome.";
     int "add.partitions.to.txn.retry.backoff.max.ms" = "100", at_least(0), read_only, done:
         "Longest time over which the broker retries adding a partition to a transaction.";
     int "add.partitions.to.txn.retry.backoff.ms" = "20", at_least(1), read_only, done:
-        "Wait between two such tries.";
+        "Backoff between attempts to add a partition to a transaction.";
 }
 
 settings! { pub(super) QUOTAS:
     int "quota.window.num" = "11", at_least(1), read_only, done:
-        "Samples kept for client quotas.";
+        "Number of samples kept for client quotas.";
     int "replication.quota.window.num" = "11", at_least(1), read_only, done:
-        "Samples kept for replication quotas.";
+        "Number of samples kept for replication quotas.";
     int "alter.log.dirs.replication.quota.window.num" = "11", at_least(1), read_only, done:
-        "Samples kept for quotas of moves between log directories.";
+        "Number of samples kept for the quota on replica moves between log directories.";
     int "controller.quota.window.num" = "11", at_least(1), read_only, done:
-        "Samples kept for quotas of metadata changes.";
+        "Number of samples kept for controller mutation quotas.";
     int "quota.window.size.seconds" = "1", at_least(1), read_only, done:
-        "Length of a sample for client quotas.";
+        "Duration of each sample for client quotas.";
     int "replication.quota.window.size.seconds" = "1", at_least(1), read_only, done:
-        "Length of a sample for replication quotas.";
+        "Duration of each sample for replication quotas.";
     int "alter.log.dirs.replication.quota.window.size.seconds" = "1", at_least(1), read_only, done:
-        "Length of a sample for quotas of moves between log directories.";
+        "Duration of each sample for the quota on replica moves between log directories.";
     int "controller.quota.window.size.seconds" = "1", at_least(1), read_only, done:
-        "Length of a sample for quotas of metadata changes.";
+        "Duration of each sample for controller mutation quotas.";
     class "client.quota.callback.class" = null, any, read_only, java:
-        "Class that decides quotas; Klamm applies the stored ones.";
+        "Java class that computes custom quotas; Klamm applies only the quotas stored in the cluster.";
     string "klamm.balance.replication.throttled.rates" = "", any, cluster_wide, done:
         "Set by the balancer while its throttles are active: the rates that it has set and will remove.";
     long "leader.replication.throttled.rate" = "9223372036854775807", at_least(0), cluster_wide, done, when_set():

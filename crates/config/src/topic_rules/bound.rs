@@ -66,7 +66,7 @@ impl Bound {
         })?;
         require(!is_below(&max, &min), || {
             format!(
-                "no value is at least {} and at most {}",
+                "the range is empty: no value is at least {} and at most {}",
                 shown(&min),
                 shown(&max)
             )
@@ -208,7 +208,7 @@ fn parse_value(setting: &Setting, text: &str) -> Result<Value, Conflict> {
     })?;
     match stands_for(setting.name, &value) {
         Some(other) => Err(Conflict::new(format!(
-            "{text} refers to the value of {other}, and cannot be used as a bound"
+            "{text} is a special value that stands for {other}, and cannot be used as a bound"
         ))),
         None => Ok(comparable(setting.name, value)),
     }

@@ -39,7 +39,7 @@ settings! { COUNTS:
     int "partitions" = null, at_least(1), per_resource, done:
         "The partitions of a topic.";
     short "replication-factor" = null, at_least(1), per_resource, done:
-        "The replicas of each partition.";
+        "The replication factor of the topic.";
 }
 
 #[derive(Debug)]

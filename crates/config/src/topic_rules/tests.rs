@@ -166,7 +166,10 @@ fn a_wrong_rule_is_refused_with_its_cause() {
         ("partitions=0", "at least 1"),
         ("retention.ms=-1..5", "at least unlimited and at most 5"),
         ("retention.ms=86,400,000", "without commas"),
-        ("local.retention.ms=-2..", "refers to the value of"),
+        (
+            "local.retention.ms=-2..",
+            "is a special value that stands for",
+        ),
         ("replication.factor=3", "did you mean replication-factor?"),
         ("retention.mss=3", "did you mean retention.ms?"),
         ("cleanup.policy=keep", "compact"),

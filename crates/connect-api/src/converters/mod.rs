@@ -31,5 +31,8 @@ fn base_config() -> ConfigDef {
     let role = Setting::string("converter.type")
         .one_of(&["key", "value", "header"])
         .importance(Importance::Low);
-    ConfigDef::new().define(role.doc("The part of a record that is converted. The worker sets it."))
+    ConfigDef::new().define(role.doc(
+        "Whether the converter handles the key, the value or a header. The worker sets \
+        this.",
+    ))
 }

@@ -156,7 +156,7 @@ fn source() -> Vec<Setting> {
     vec![
         aliases("topic.creation.groups")
             .shown("Topic Creation", 1, Width::Long, "Topic Creation Groups")
-            .doc("Names of the groups of settings for new topics."),
+            .doc("Names of the setting groups that apply to topics created by the connector."),
         word("exactly.once.support", &["REQUIRED", "REQUESTED"])
             .default("requested")
             .shown(EXACTLY_ONCE, 2, Width::Short, "Exactly once support")
@@ -234,7 +234,7 @@ pub fn version(name: &str) -> Setting {
     Setting::string(name)
         .optional()
         .check_whole(|text| VersionRange::parse(text).map(drop))
-        .doc("A version or a range that the plug-in must match.")
+        .doc("The required plug-in version, or a range of versions.")
 }
 
 pub fn version_of(setting: Setting, plugin: &Plugin) -> Setting {

@@ -334,7 +334,7 @@ impl SinkTaskContext {
         drop(questions.send(question(reply)));
         answer
             .await
-            .map_err(|_| Error::new("the worker answers a task's questions only during `put`"))?
+            .map_err(|_| Error::new("a sink task can query the worker only during `put`"))?
             .map(Some)
     }
 

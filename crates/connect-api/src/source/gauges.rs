@@ -81,7 +81,7 @@ impl SourceGauges {
 impl MetricSource for ReaderMetrics {
     fn collect(&self, samples: &mut Samples) {
         if let Some(bytes) = self.gauges.0.lock().lag_bytes {
-            let help = "The size of the database's log that the task has not read yet.";
+            let help = "Bytes of the database's log that the task has not read yet.";
             let labels = [("connector", self.connector.as_str()), ("task", &self.task)];
             samples.gauge(
                 "kafka_connect_source_task_lag_bytes",

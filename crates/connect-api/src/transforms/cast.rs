@@ -32,7 +32,8 @@ impl PartTransform for Cast {
             .importance(Importance::High)
             .check_whole(|list| parse(list.unwrap_or_default()).map(drop));
         ConfigDef::new()
-            .define(spec.doc("Pairs such as age:int32, or one type for the whole key or value."))
+            .define(spec.doc("Fields and their target types, such as age:int32, or a single type for the whole key or \
+                value."))
             .define(null_replacement())
     }
 

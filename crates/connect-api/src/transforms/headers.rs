@@ -43,7 +43,10 @@ impl TransformPlugin for InsertHeader {
         };
         ConfigDef::new()
             .define(required("header").doc("Header to add."))
-            .define(required("value.literal").doc("Its value; the type is guessed from the text."))
+            .define(
+                required("value.literal")
+                    .doc("The header's value; its type is inferred from the text."),
+            )
     }
 
     fn new(config: &Config) -> Result<Self, Error> {

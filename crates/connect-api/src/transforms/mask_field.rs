@@ -24,10 +24,9 @@ impl PartTransform for MaskField {
             .importance(Importance::Low);
         ConfigDef::new()
             .define(required_names("fields").doc("Fields whose values are hidden."))
-            .define(
-                replacement
-                    .doc("Value for numbers and strings, instead of 0 and the empty string."),
-            )
+            .define(replacement.doc(
+                "Replacement for masked numbers and strings, instead of 0 and the empty string.",
+            ))
             .define(null_replacement())
     }
 

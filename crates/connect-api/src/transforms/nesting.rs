@@ -16,8 +16,10 @@ pub(super) struct HoistField {
 
 impl PartTransform for HoistField {
     fn config() -> ConfigDef {
-        ConfigDef::new()
-            .define(Setting::string("field").doc("The only field of the new struct or map."))
+        ConfigDef::new().define(Setting::string("field").doc(
+            "Name of the field in the new struct or map that wraps the key or \
+                value.",
+        ))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -48,7 +50,8 @@ pub(super) struct ExtractField {
 
 impl PartTransform for ExtractField {
     fn config() -> ConfigDef {
-        let field = Setting::string("field").doc("The field that replaces the key or value.");
+        let field = Setting::string("field")
+            .doc("The field to extract, which replaces the whole key or value.");
         ConfigDef::new()
             .define(field)
             .define(null_replacement())

@@ -38,7 +38,7 @@ impl PartTransform for ReplaceField {
                 Setting::list("renames")
                     .default("")
                     .check(|list| renames(list).map(drop))
-                    .doc("Pairs such as old:new."),
+                    .doc("Fields to rename, as old:new pairs."),
             )
             .define(null_replacement())
     }

@@ -31,8 +31,8 @@ pub(super) struct RegexRouter {
 
 impl TransformPlugin for RegexRouter {
     fn config() -> ConfigDef {
-        let replacement =
-            Setting::string("replacement").doc("The new name; $1 stands for the first group.");
+        let replacement = Setting::string("replacement")
+            .doc("The new topic name; $1 stands for the first capture group.");
         ConfigDef::new()
             .define(patterns::setting("regex").importance(Importance::High))
             .define(replacement.importance(Importance::High))

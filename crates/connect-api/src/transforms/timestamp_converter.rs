@@ -43,7 +43,7 @@ impl PartTransform for TimestampConverter {
             .define(
                 target
                     .importance(Importance::High)
-                    .doc("string, unix, Date, Time or Timestamp."),
+                    .doc("The target type: string, unix, Date, Time or Timestamp."),
             )
             .define(
                 Setting::string("format")

@@ -115,12 +115,12 @@ pub(crate) fn reach(
         "object-sink" | "io.confluent.connect.s3.S3SinkConnector" => {
             (!has_own_keys).then_some(Reach {
                 setting: KEY_ID,
-                reason: "a sink without keys of its own uses the worker's cloud identity",
+                reason: "a sink without its own access keys uses the worker's cloud identity",
             })
         }
         _ => Some(Reach {
             setting: CLASS,
-            reason: "this plug-in can reach the worker's machine",
+            reason: "this plug-in can access the machine that the worker runs on",
         }),
     }
 }
@@ -145,7 +145,7 @@ fn reach_of_sql(url: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -
     } else if POSTGRES_CERTIFICATE.into_iter().any(is_set) {
         Some(Reach {
             setting: URL,
-            reason: "the driver would log in with the worker's PGSSLCERT and PGSSLKEY",
+            reason: "the driver would authenticate with the worker's PGSSLCERT and PGSSLKEY",
         })
     } else {
         (!has_own_password(&url, settings)).then_some(Reach {

@@ -76,8 +76,8 @@ impl<'r> Java<'r> {
             self.require_administrator().await?;
             if !sight.has_secrets {
                 let message = format!(
-                    "User is denied a patch in the Java worker, which could send a stored secret elsewhere. Replace \
-                     all settings, or get {}",
+                    "User is denied a PATCH of a connector in the Java worker, which could send a stored secret \
+                     elsewhere. Replace all settings, or obtain {}",
                     by_name(AlterConfigs, name)
                 );
                 return Err(Refusal::new(403, message));
@@ -138,7 +138,8 @@ impl<'r> Java<'r> {
             };
         }
         let claim = claim.ok_or_else(|| {
-            let message = format!("{CANNOT_COMPLETE} because another one is storing {name}");
+            let message =
+                format!("{CANNOT_COMPLETE} because another request is storing connector {name}");
             Refusal::new(409, message)
         })?;
 

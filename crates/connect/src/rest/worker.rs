@@ -28,7 +28,7 @@ pub(super) async fn health(request: &Request) -> Answer {
         (None, _) => (
             500,
             "unhealthy",
-            "Worker has lost its group and runs no tasks; check the brokers.",
+            "Worker has lost its group membership and runs no tasks; check the brokers.",
         ),
     };
     reply(code, json!({ "status": status, "message": message }))

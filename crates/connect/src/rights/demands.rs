@@ -77,14 +77,17 @@ pub(super) fn of_variables(written: &Settings, providers: &[String]) -> Vec<Dema
             demand(secret(variable));
             if DECIDING.contains(&name.as_str()) {
                 demand(Need::Administrator(
-                    "its value determines which permissions are required, and a variable can change",
+                    "the setting's value determines which permissions are required, and a config provider variable can \
+                     change later",
                 ));
             }
         }
 
         // With nested variables, a provider might read another path than the one that was checked above.
         if value.split('}').any(|part| part.matches("${").count() > 1) && !providers.is_empty() {
-            demand(Need::Administrator("it has a variable inside a variable"));
+            demand(Need::Administrator(
+                "the setting has a config provider variable nested inside another",
+            ));
         }
     }
     demands
@@ -179,7 +182,7 @@ fn topic(operation: AclOperation, name: &str) -> Need {
     if has_topic_letters(name) {
         Need::Topic(operation, name.to_owned())
     } else {
-        Need::Administrator("it names something that cannot be a topic")
+        Need::Administrator("the setting contains an invalid topic name")
     }
 }
 

@@ -65,7 +65,8 @@ impl StoredGaps {
             let gaps: Vec<Gap> = serde_json::from_str(offset["gaps"].as_str().unwrap_or("[]"))
                 .context("they are malformed")?;
             messages.extend(gaps.into_iter().map(|Gap { id, table, reason }| {
-                format!("gap {id} in {table}: {reason}. Resume the connector to close or accept it")
+                format!("gap {id} in {table}: {reason}. Resume the connector to repair the missing changes or accept \
+                    their loss")
             }));
             let stopped = "the capture of a table has stopped; resume the connector to see why";
             messages

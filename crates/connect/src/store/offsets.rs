@@ -290,7 +290,8 @@ impl ConnectorOffsets {
                 .await
         {
             tracing::warn!(
-                "offsets of {} are stored only in its own topic: {error}",
+                "the offsets of {} were stored in the connector's offsets topic, but not copied to the worker's: \
+                 {error}",
                 self.connector
             );
         }

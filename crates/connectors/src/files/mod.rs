@@ -26,7 +26,7 @@ impl Format {
                 Setting::string("format")
                     .default("text")
                     .one_of(&["text", "json", "csv"])
-                    .doc("Lines of text, json or csv."),
+                    .doc("The line format: text, json or csv."),
             )
             .define(
                 Setting::string("csv.delimiter")

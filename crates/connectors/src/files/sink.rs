@@ -41,20 +41,20 @@ impl Writer for FileSink {
             .define(
                 Setting::string("file")
                     .non_empty()
-                    .doc("Path to append to; it may hold ${topic}."),
+                    .doc("Path of the file to append to; it may contain ${topic}."),
             )
             .and(Format::config())
             .define(
                 Setting::long("rotate.bytes")
                     .optional()
                     .at_least(1)
-                    .doc("A file of this size is rotated."),
+                    .doc("Size at which the file is rotated."),
             )
             .define(
                 Setting::long("rotate.interval.ms")
                     .optional()
                     .at_least(1)
-                    .doc("A file is rotated when a new interval has begun."),
+                    .doc("Interval at which the file is rotated."),
             )
     }
 

@@ -59,9 +59,9 @@ impl Reader for FileSource {
         ]);
         ConfigDef::new()
             .define(
-                Setting::string("file")
-                    .non_empty()
-                    .doc("Path to follow; its last part may hold * and ?."),
+                Setting::string("file").non_empty().doc(
+                    "Path of the files to tail; the file name may contain the wildcards * and ?.",
+                ),
             )
             .define(
                 Setting::string("topic")

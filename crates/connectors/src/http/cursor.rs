@@ -107,7 +107,7 @@ impl Cursor {
         // does not restart the task by itself.
         if (is_unmoved && is_full && new.is_empty()) || seen.len() > SEEN_ITEMS_MAX {
             return Err(Error::halt(
-                "a whole page has one value at offset.pointer, so the items after it cannot be reached. Request \
+                "all items of a page have the same value at offset.pointer, so later items cannot be reached. Request \
                  larger pages or point to a unique field, and restart the task",
             ));
         }

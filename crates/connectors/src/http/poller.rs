@@ -16,8 +16,8 @@ use super::cursor::Cursor;
 use super::endpoint::{Endpoint, url_encoded};
 use crate::text_format::without_mark;
 
-const MAY_BE_STUCK: &str = "the longest response so far did not move the cursor; if it is a full page, the items after \
-    it are never read. Set page.size to detect this";
+const MAY_BE_STUCK: &str = "the largest response so far did not advance the cursor; if it is a full page, later items \
+    are never read. Set page.size to detect this";
 
 pub(crate) struct Poller {
     endpoint: Endpoint,

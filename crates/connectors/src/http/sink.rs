@@ -30,7 +30,8 @@ impl Writer for HttpSink {
                     .doc("POST, PUT or PATCH."),
             )
             .define(
-                format.doc("A body is a json-array, or one line of json or text for each record."),
+                format.doc("The request body format: a JSON array (json-array), or one line per record (json or \
+                    text)."),
             )
     }
 

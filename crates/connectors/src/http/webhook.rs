@@ -56,7 +56,7 @@ impl Reader for Webhook {
                 Setting::password("token")
                     .optional()
                     .non_empty()
-                    .doc("Callers must send it as a bearer token or as ?token=."),
+                    .doc("Secret that HTTP clients must send as a bearer token or as ?token=."),
             )
             .define(
                 Setting::list("headers")
@@ -194,6 +194,6 @@ impl Webhook {
 fn unavailable<E>(_: E) -> Refusal {
     (
         StatusCode::SERVICE_UNAVAILABLE,
-        "the record may not be in its topic; send it again\n".to_owned(),
+        "the record may not have been written to its topic; send it again\n".to_owned(),
     )
 }

@@ -25,24 +25,24 @@ pub(super) fn config() -> ConfigDef {
     ConfigDef::new()
         .define(text(
             PROVIDER,
-            "AWS's default chain, or Confluent's AwsAssumeRoleCredentialsProvider.",
+            "The credentials provider class: AWS's default chain, or Confluent's AwsAssumeRoleCredentialsProvider.",
         ))
         .define(text(ROLE, "The role to assume."))
         .define(
             Setting::string(SESSION)
                 .default("klamm")
-                .doc("The name of its session."),
+                .doc("The session name used when assuming the role."),
         )
         .define(text(EXTERNAL_ID, "The external id that the role asks for."))
         .define(text(
             STS_ENDPOINT,
-            "URL of the token service, unless it is that of AWS in s3.region.",
+            "URL of the STS endpoint; the default is AWS's endpoint in s3.region.",
         ))
         .define(text(
             "s3.proxy.url",
             "URL of an HTTP proxy for the requests to S3.",
         ))
-        .define(text("s3.proxy.user", "The user for that proxy."))
+        .define(text("s3.proxy.user", "The user name for the proxy in s3.proxy.url."))
         .define(
             Setting::password("s3.proxy.password")
                 .optional()

@@ -35,7 +35,7 @@ impl Layout for Confluent {
             .define(
                 Setting::string("store.url")
                     .optional()
-                    .doc("URL of the S3 service, unless it is that of AWS."),
+                    .doc("URL of the S3 service; the default is AWS."),
             )
             .define(Setting::string("s3.bucket.name").doc("The bucket."))
             .define(text("s3.region", "us-west-2", "The bucket's region."))
@@ -47,22 +47,22 @@ impl Layout for Confluent {
             .and(Partitioner::config())
             .define(
                 Setting::string("format.class")
-                    .doc("The class of JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat."),
+                    .doc("The file format class: JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat."),
             )
             .define(choice(
                 "s3.compression.type",
                 &["none", "gzip"],
-                "The compression of JSON and bytes.",
+                "The compression of JSON and byte array files.",
             ))
             .define(choice(
                 "avro.codec",
                 &["null", "deflate", "snappy", "bzip2"],
-                "Every codec but null is written as deflate.",
+                "The compression of Avro files; any codec other than null is written as deflate.",
             ))
             .define(choice(
                 "parquet.codec",
                 &["snappy", "none", "gzip", "zstd"],
-                "snappy, none, gzip or zstd.",
+                "The compression of Parquet files: snappy, none, gzip or zstd.",
             ))
             .define(choice(
                 "json.decimal.format",
@@ -98,11 +98,11 @@ impl Layout for Confluent {
             .define(
                 Setting::int("flush.size")
                     .at_least(1)
-                    .doc("A partition is written once this many records are buffered."),
+                    .doc("A file is written once this many records of a partition are buffered."),
             )
             .define(interval(
                 "rotate.interval.ms",
-                "The span of the records' times in one file, and the longest wait.",
+                "Maximum span of record timestamps in one file, and maximum time before the file is written.",
             ))
             .define(interval(
                 "rotate.schedule.interval.ms",

@@ -24,7 +24,7 @@ impl Layout for Own {
                 Setting::int("flush.size")
                     .default("100000")
                     .at_least(1)
-                    .doc("A partition is written once this many records are buffered."),
+                    .doc("A file is written once this many records of a partition are buffered."),
             )
             .define(
                 Setting::long("rotate.interval.ms")

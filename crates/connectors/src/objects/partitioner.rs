@@ -42,11 +42,7 @@ impl Partitioner {
             .default("Wallclock")
             .one_of(&["Wallclock", "Record", "RecordField"]);
         ConfigDef::new()
-            .define(
-                class.doc(
-                    "The class of the Default, Field, TimeBased, Hourly or Daily partitioner.",
-                ),
-            )
+            .define(class.doc("The partitioner class: Default, Field, TimeBased, Hourly or Daily."))
             .define(
                 Setting::list("partition.field.name")
                     .default("")
@@ -70,7 +66,7 @@ impl Partitioner {
             .define(
                 Setting::string("locale")
                     .optional()
-                    .doc("No effect, since path.format has only numbers."),
+                    .doc("Has no effect, because path.format supports only numeric date fields."),
             )
             .define(extractor.doc("Wallclock, Record or RecordField."))
             .define(
@@ -112,7 +108,8 @@ impl Partitioner {
     fn by_time(config: &Config, pattern: &str, duration_ms: i64) -> Result<Self, Error> {
         if duration_ms <= 0 || pattern.is_empty() || given(config, "timezone")?.is_none() {
             return Err(Error::config(
-                "timezone, and for TimeBasedPartitioner path.format and partition.duration.ms, are needed",
+                "this partitioner needs timezone; TimeBasedPartitioner also needs path.format and \
+                 partition.duration.ms",
             ));
         }
 
@@ -124,7 +121,7 @@ impl Partitioner {
                 || letters.contains(|c: char| c.is_ascii_alphabetic() && !LETTERS.contains(c))
             {
                 return Err(Error::config(format!(
-                    "path.format may have only numbers by the letters {LETTERS}, and text in quotes"
+                    "path.format supports only the numeric pattern letters {LETTERS}, and text in quotes"
                 )));
             }
             *letters = letters.replace('Y', "y");

@@ -74,7 +74,10 @@ impl Schemas {
                 .insert(topic.to_owned(), (newest.saturating_sub(1), Shape::Unknown));
         }
 
-        let (number, known) = self.known.get_mut(topic).ok_or("the schema was not read")?;
+        let (number, known) = self
+            .known
+            .get_mut(topic)
+            .ok_or("the topic's stored schema has not been loaded")?;
         loop {
             // Other tasks may have stored newer versions, which are read first.
             match self.store.get(&path(*number + 1)).await {
@@ -105,7 +108,8 @@ impl Schemas {
             let shape = &mut draft.shape;
             if !merged.admits(shape) {
                 let message = format!(
-                    "a file of {topic} has different types than the earlier ones, so they are no longer one table"
+                    "a file of {topic} has different types than the earlier ones, so the files can no longer be read \
+                     as one table"
                 );
                 self.context.warnings().set(topic, &message);
                 return Ok(());

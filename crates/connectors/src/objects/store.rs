@@ -53,7 +53,8 @@ impl Location {
                     .doc("The region that requests are signed for."),
             )
             .define(credentials.doc(
-                "instance uses the worker's AWS_ variables, or else the cloud's metadata service.",
+                "The source of S3 credentials; instance uses the worker's AWS_ variables, or else the cloud's metadata \
+                 service.",
             ))
             .define(
                 Setting::string("aws.access.key.id")
@@ -63,7 +64,7 @@ impl Location {
             .define(
                 Setting::password("aws.secret.access.key")
                     .optional()
-                    .doc("Its secret."),
+                    .doc("The secret access key."),
             )
             .define(
                 Setting::string("connection.ca.file")

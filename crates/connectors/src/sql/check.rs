@@ -77,7 +77,7 @@ pub(super) async fn key(
     }
 
     let problem = Problem::error(format!(
-        "{name} has no primary or unique key of the records' key, which an upsert needs"
+        "{name} has no primary or unique key that matches the record key, which an upsert needs"
     ));
     if columns.is_empty() {
         return Ok(Some(problem));

@@ -91,9 +91,10 @@ impl Pager {
             .define(
                 Setting::string("topic.prefix")
                     .default("")
-                    .doc("Precedes a table's name; the whole topic of a query."),
+                    .doc("Prefix that is added to a table's name to form its topic; with a query, the whole topic \
+                        name."),
             )
-            .define(mode.doc("incrementing, timestamp, timestamp+incrementing or bulk."))
+            .define(mode.doc("The polling mode: incrementing, timestamp, timestamp+incrementing or bulk."))
             .define(
                 Setting::string("incrementing.column.name")
                     .optional()
@@ -102,13 +103,13 @@ impl Pager {
             .define(
                 Setting::string("timestamp.column.name")
                     .optional()
-                    .doc("A column that each change sets to the current time."),
+                    .doc("A column that is set to the current time whenever a row changes."),
             )
             .define(delay.doc("Time to wait for transactions to commit."))
             .define(
                 Setting::boolean(identity::SETTING)
                     .default("true")
-                    .doc("Fails on an offset from another server, database or column."),
+                    .doc("Whether the task fails if its stored offset belongs to another server, database or column."),
             )
             .define(
                 Setting::int("batch.max.rows")

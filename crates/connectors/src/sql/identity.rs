@@ -86,8 +86,8 @@ impl Identity {
                 let [field, stored, found] = [field, stored, found].map(json::to_unquoted);
                 return Err(Error::halt(format!(
                     "the offset of {name} has {field} {stored}, but the task finds {found}, so it could skip rows. \
-                     Reset the offsets to read all rows again. If the rows are the same, set {SETTING}=false until new \
-                     ones are read"
+                     Reset the offsets to read all rows again. If the table still has the same rows, set \
+                     {SETTING}=false until new ones are read"
                 )));
             }
         }

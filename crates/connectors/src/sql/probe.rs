@@ -80,8 +80,8 @@ impl Pager {
         let query = format!("SELECT 1 FROM ({top}) AS counted WHERE top < {last}");
         if self.number(feed, query).await? > 0 {
             let message = format!(
-                "all rows of {name} have a lower {column} than its offset {last}. If it was restored or counts from the \
-                 start again, reset the offsets, because new rows up to there are not read. If only its \
+                "all rows of {name} have a lower {column} than its offset {last}. If the table was restored or its \
+                 sequence was reset, reset the offsets, because new rows up to that value are not read. If only its \
                  newest rows were deleted, nothing is missed, and a restart of the task ends this warning"
             );
             warnings.set(&format!("{name} behind"), &message);
@@ -99,8 +99,9 @@ impl Pager {
         let rows_read = feed.probes.rows - rows;
         if self.number(feed, query).await? > rows_read {
             let message = format!(
-                "{name} has rows with {range} that were not read, because they committed after a higher one. Set the \
-                 offset back to read them; timestamp+incrementing with a delay, or change capture, misses none"
+                "{name} has rows with {range} that were not read, because they committed after a row with a higher \
+                 value. Set the offset back to read them; to avoid this, use timestamp+incrementing with a delay, or \
+                 change data capture"
             );
             warnings.set(&format!("{name} late"), &message);
         }

@@ -67,7 +67,7 @@ impl Writer for SqlSink {
                 Setting::string("table.name.format")
                     .default("${topic}")
                     .non_empty()
-                    .doc("The table; it may hold ${topic}, ${schema} and ${table}."),
+                    .doc("The table name; it may contain ${topic}, ${schema} and ${table}."),
             )
             .define(choice(
                 "insert.mode",
@@ -87,7 +87,7 @@ impl Writer for SqlSink {
             .define(
                 Setting::boolean("delete.enabled")
                     .default("false")
-                    .doc("Tombstones and delete events delete rows."),
+                    .doc("Whether tombstones and delete events delete rows."),
             )
             .define(
                 Setting::boolean("auto.create")
@@ -96,13 +96,15 @@ impl Writer for SqlSink {
             )
             .define(
                 Setting::boolean("auto.evolve").default("false").doc(
-                    "Adds missing columns, and widens and renames those of the tables that it has created.",
+                    "Whether missing columns are added, and columns are widened and renamed in tables that the \
+                     connector created.",
                 ),
             )
             .define(
                 Setting::boolean(DROPS)
                     .default("false")
-                    .doc("With auto.evolve, its own tables lose the columns that their source drops."),
+                    .doc("With auto.evolve, whether columns dropped in the source are also dropped from tables that \
+                        the connector created."),
             )
             .define(
                 Setting::boolean("rounding.enabled")
@@ -588,7 +590,10 @@ impl SqlSink {
                  FROM json_to_record(json_build_object('c', ({value})::text)) AS t(c {of})"
             );
             if let Err(error) = self.database.query(query).await {
-                let advice = format!("The column {} of type {of} refuses its value", cell.name);
+                let advice = format!(
+                    "The column {} of type {of} rejects the record's value",
+                    cell.name
+                );
                 return error.is_data().then_some(advice);
             }
         }

@@ -73,7 +73,7 @@ impl Expansion {
                 .then(|| Schema::array(Schema::string().optional())),
             Shape::Array(Some(item)) => Some(Schema::array(
                 self.schema(name, item)?
-                    .ok_or("an array in it has no item with a type")?,
+                    .ok_or("it contains an array whose item type cannot be inferred")?,
             )),
             Shape::Object(fields) => {
                 let mut schema = Schema::structure().named(name);

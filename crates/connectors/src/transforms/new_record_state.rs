@@ -58,10 +58,10 @@ impl TransformPlugin for NewRecordState {
         let list = |name| Setting::list(name).default("");
         [
             word(MODE, modes)
-                .doc("How to handle a delete event and its tombstone; tombstone, unless set."),
+                .doc("How to handle a delete event and its tombstone; the default is tombstone."),
             Setting::string("route.by.field")
                 .default("")
-                .doc("A field of the row whose text is the new topic."),
+                .doc("A field of the row whose value becomes the topic name."),
             list("add.fields")
                 .doc("Fields of the envelope to add to the row, such as op or source.ts_ms:TIME."),
             Setting::string("add.fields.prefix")
@@ -71,21 +71,28 @@ impl TransformPlugin for NewRecordState {
             Setting::string("add.headers.prefix")
                 .default("__")
                 .doc("The name prefix of added headers."),
-            flag("replace.null.with.default", "true")
-                .doc("In a rewritten row, a null takes its field's default."),
+            flag("replace.null.with.default", "true").doc(
+                "Whether a null in a rewritten row is replaced with its field's default value.",
+            ),
             Setting::string("drop.fields.header.name")
                 .optional()
                 .doc("A header that lists fields to remove."),
-            flag("drop.fields.from.key", "false").doc("These fields are removed from the key too."),
-            flag("drop.fields.keep.schema.compatible", "true")
-                .doc("Only optional fields are removed."),
+            flag("drop.fields.from.key", "false").doc(
+                "Whether the fields listed in the header named by \
+                drop.fields.header.name are also removed from the key.",
+            ),
+            flag("drop.fields.keep.schema.compatible", "true").doc(
+                "Whether only optional fields are removed, which keeps the schema compatible.",
+            ),
             word("delete.handling.mode", &["drop", "rewrite", "none"])
-                .doc("Older setting: the result of a delete."),
+                .doc("Legacy setting: how delete events are handled."),
             Setting::boolean("drop.tombstones")
                 .optional()
-                .doc("Older setting: whether tombstones are dropped."),
-            flag("operation.header", "false").doc("Older setting: adds the header __op."),
-            list("add.source.fields").doc("Older setting: fields of source to add to the row."),
+                .doc("Legacy setting: whether tombstones are dropped."),
+            flag("operation.header", "false")
+                .doc("Legacy setting: whether the __op header is added."),
+            list("add.source.fields")
+                .doc("Legacy setting: fields of the event's source block to add to the row."),
         ]
         .into_iter()
         .fold(ConfigDef::new(), ConfigDef::define)

@@ -65,22 +65,24 @@ impl TransformPlugin for EventRouter {
             "tracing.with.context.field.only",
         ];
         [
-            text("table.field.event.id", "id").doc("The column for the header id."),
+            text("table.field.event.id", "id").doc("The outbox column that provides the id header."),
             optional("table.field.event.key")
-                .doc("The column for the key; aggregateid, unless set."),
-            text("table.field.event.payload", "payload").doc("The column for the value."),
+                .doc("The outbox column that provides the record key; the default is aggregateid."),
+            text("table.field.event.payload", "payload").doc("The outbox column that provides the record value."),
             optional("table.field.event.timestamp")
-                .doc("The column for the timestamp; the event's ts_ms, unless set."),
+                .doc("The outbox column that provides the record timestamp; the default is the event's ts_ms."),
             optional("table.field.event.schema.version")
-                .doc("The column for the version of the value's schema."),
+                .doc("The outbox column that provides the version of the value's schema."),
             Setting::list(PLACEMENT)
                 .default("")
-                .doc("Items COLUMN:header|envelope|partition, with :NAME to rename one."),
+                .doc("Additional outbox columns and where to put them, as COLUMN:header|envelope|partition; append \
+                    :NAME to rename one."),
             word("table.field.additional.missing", &["error", "ignore"])
-                .doc("What to do if such a column is missing."),
+                .doc("What to do if a column in table.fields.additional.placement is missing."),
             word(ON_UPDATE[0], levels)
-                .doc("An update is skipped with a line in the log, or is fatal; warn, unless set."),
-            flag("table.expand.json.payload").doc("A payload of JSON text becomes a struct."),
+                .doc("Whether an update of an outbox row is logged and skipped, or fails the task; the default is \
+                    warn."),
+            flag("table.expand.json.payload").doc("Whether a JSON text payload is expanded into a struct."),
             word(
                 "table.json.payload.null.behavior",
                 &["ignore", "optional_bytes"],
@@ -92,12 +94,12 @@ impl TransformPlugin for EventRouter {
             )
             .doc("How empty arrays in the payload are represented."),
             Adjustment::setting("field.name.adjustment.mode"),
-            text("route.by.field", "aggregatetype").doc("The column from which the topic is made."),
+            text("route.by.field", "aggregatetype").doc("The outbox column that determines the topic."),
             text("route.topic.regex", "(?<routedByValue>.*)")
-                .doc("A pattern for that column's text."),
+                .doc("A regular expression that is applied to the value of the route.by.field column."),
             text("route.topic.replacement", "outbox.event.${routedByValue}")
-                .doc("The topic, with groups of the pattern."),
-            flag("route.tombstone.on.empty.payload").doc("An empty payload becomes a tombstone."),
+                .doc("The topic name; it may refer to capture groups of route.topic.regex."),
+            flag("route.tombstone.on.empty.payload").doc("Whether an empty payload becomes a tombstone."),
             optional("table.field.event.payload.id").doc("Older name of table.field.event.key."),
             word(ON_UPDATE[1], levels).doc("Older name of table.op.invalid.behavior."),
             Setting::boolean("table.fields.additional.error.on.missing")
@@ -204,8 +206,8 @@ impl Transform for EventRouter {
         }
 
         let row = event.get("after").and_then(Value::as_struct);
-        let row =
-            row.ok_or_else(|| Error::data("the field after of the outbox event is not a struct"))?;
+        let row = row
+            .ok_or_else(|| Error::data("the `after` field of the outbox event is not a struct"))?;
         let route = routing_text(row, &self.route_column)?;
         let route = route.ok_or_else(|| {
             Error::data(format!(
@@ -251,8 +253,9 @@ impl Transform for EventRouter {
 
 impl EventRouter {
     fn skip_update(&self, topic: &str) -> Result<(), Error> {
-        let problem =
-            format!("a row of the outbox {topic} was updated, and only new rows are messages");
+        let problem = format!(
+            "a row of the outbox {topic} was updated, but only inserted rows become messages"
+        );
         match self.on_update {
             OnUpdate::Warn => tracing::warn!("{problem}; the update is skipped"),
             OnUpdate::LogError => tracing::error!("{problem}; the update is skipped"),
@@ -293,7 +296,8 @@ impl EventRouter {
                         .map(json::to_unquoted)
                         .unwrap_or_default();
                     tracing::warn!(
-                        "the payload of the outbox event {id} stays text, because {reason}"
+                        "the payload of the outbox event {id} is kept as text instead of being expanded, because \
+                         {reason}"
                     );
                 }
             }

@@ -67,20 +67,20 @@ impl<const IS_BY_TABLE: bool> TransformPlugin for TableRouter<IS_BY_TABLE> {
                 .doc("A pattern for the whole names of the topics to route."),
             Setting::string("topic.replacement")
                 .non_empty()
-                .doc("The new topic; $1 stands for the first group."),
+                .doc("The new topic name; $1 stands for the first capture group."),
             Setting::boolean("key.enforce.uniqueness")
                 .default("true")
-                .doc("Keys get a field with the old topic."),
+                .doc("Whether keys get a field with the original topic name, so that they stay unique."),
             Setting::string("key.field.name")
                 .default(field)
                 .non_empty()
-                .doc("The name of that field."),
+                .doc("The name of the key field that identifies the original topic."),
             Setting::string("key.field.regex")
                 .optional()
-                .doc("A pattern that takes its text from the old topic."),
+                .doc("A regular expression that extracts the added key field's value from the original topic name."),
             Setting::string("key.field.replacement")
                 .optional()
-                .doc("Its text; $1 stands for the first group."),
+                .doc("The value of the added key field; $1 stands for the first capture group of key.field.regex."),
             Adjustment::setting("schema.name.adjustment.mode"),
             cache("logical.table.cache.size"),
             cache("logical.destination.cache.size"),

@@ -44,13 +44,13 @@ impl TransformPlugin for TimezoneConverter {
             .define(
                 Setting::string(ZONE)
                     .non_empty()
-                    .doc("A zone such as Europe/Vienna, or an offset such as +08:00."),
+                    .doc("The target time zone, such as Europe/Vienna, or an offset such as +08:00."),
             )
             .define(list(
                 "include.list",
-                "Only source:TABLE or topic:TOPIC, or with :FIELD only that field.",
+                "Convert only these, each as source:TABLE or topic:TOPIC; append :FIELD to select a single field.",
             ))
-            .define(list("exclude.list", "All but these."))
+            .define(list("exclude.list", "Convert everything except these tables, topics or fields."))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {

@@ -30,9 +30,9 @@ pub(super) fn form(
     let body = html! {
         p.muted {
             @if console.sessions.provider().is_some() {
-                "Use your organisation's account. The console uses its permissions."
+                "Use your organisation's account. The console acts with that account's permissions."
             } @else {
-                "Use your Kafka user. The console uses its permissions."
+                "Use your Kafka user. The console acts with that user's permissions."
             }
         }
         (layout::clusters(console, section))

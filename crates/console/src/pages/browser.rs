@@ -162,7 +162,7 @@ fn progress(visit: &Visit, found: &SearchResult, shown: &str) -> Result<Markup> 
                 } @else {
                     (count(done)) " of " (plural(total as usize, "offset")) " searched"
                 }
-                @if found.is_at_bound && !found.cursor.is_empty() { "; paused at “Read at most”" }
+                @if found.is_at_bound && !found.cursor.is_empty() { "; paused at the “Read at most” limit" }
             }
             button.small type="button" hidden { "Stop" }
         }

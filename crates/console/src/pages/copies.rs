@@ -66,7 +66,8 @@ pub(super) async fn mirrors(visit: &Visit) -> Result<Page> {
             .minor()
             .column(Number("Last heartbeat"), |flow| known(flow.heartbeat_ms, ago))
             .column(Number("Last checkpoint"), |flow| known(flow.checkpoint_ms, ago))
-            .or(empty("No flows into this cluster", "A flow appears here once its checkpoints topic exists."));
+            .or(empty("No flows into this cluster", "A MirrorMaker 2 flow appears here once its checkpoints topic \
+                exists."));
         html! { (hidden(*unseen)) (section("Exact mirrors", topics)) (section("MirrorMaker 2", flows)) }
     });
     Ok(Page::new("Copies", live("mirrors", content)))

@@ -125,7 +125,7 @@ pub(super) async fn list(
         .map(|row| LetterPosition::of(row).written())
         .collect();
     Ok(html! {
-        (form::filter(&visit.fields, "In key, value or error", html! {}))
+        (form::filter(&visit.fields, "Search in key, value or error", html! {}))
         (browser::notices(&found))
         @if !is_whole { (incomplete_notice()) }
         @if !unsent.is_empty() { (bulk_actions(name, &unsent, connector.as_ref())) }

@@ -160,7 +160,7 @@ async fn masks(visit: &Visit) -> Result<Option<Markup>> {
         if hidden.contains(resource) {
             cells![
                 resource,
-                html! { "Masked. Viewing them requires ALTER on this topic name." }
+                html! { "Masked. Viewing these fields requires ALTER on this topic name." }
             ]
         } else {
             cells![resource, badge(Tone::Good, "Visible")]
@@ -243,7 +243,7 @@ fn operations(allowed: &[AclOperation]) -> Markup {
     html! {
         div.rights {
             @for operation in allowed { (badge(Tone::Plain, operation.name())) " " }
-            @if allowed.is_empty() { span.muted { "None, or none that includes DESCRIBE" } }
+            @if allowed.is_empty() { span.muted { "No permissions, or no DESCRIBE permission" } }
         }
     }
 }

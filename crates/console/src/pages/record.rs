@@ -81,7 +81,7 @@ pub(super) async fn show(
             (uncommitted_notice(state))
             @if let Some(origin) = &origin {
                 p.notice.plain {
-                    "This is a dead letter from " (letters::origin_link(origin)) ". "
+                    "This is a dead-letter record from " (letters::origin_link(origin)) ". "
                     a href=(path(&["topics", topic, "dead-letters"])) { "List all" }
                 }
             }

@@ -95,7 +95,8 @@ pub(super) async fn show(
                  is kept."
             }
             @if origin.is_some() {
-                p { "In its original topic, it is written to its original partition, without the error headers." }
+                p { "If it is sent to its original topic, it is written to its original partition, without the error \
+                    headers." }
             }
             label { "Topic" input name="topic" value=(target) autocomplete="off" spellcheck="false"; }
             (form::hidden("timestamp", &record.timestamp.to_string()))
@@ -285,9 +286,10 @@ impl<'v> Sender<'v> {
             .await
             .map_err(|problem: Problem| match problem.status.as_u16() {
                 // A broker that validates records may quote the field that it refuses.
-                400 if !mask.is_empty() => {
-                    Problem::invalid("The broker rejected the record. The reason is masked too.")
-                }
+                400 if !mask.is_empty() => Problem::invalid(
+                    "The broker rejected the record. The reason is hidden, because it may contain \
+                        masked fields.",
+                ),
                 _ => problem.needing(&[Need::topic(AclOperation::Write, copy.topic)]),
             })
     }

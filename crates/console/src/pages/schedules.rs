@@ -187,7 +187,7 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
     };
     Ok(html! {
         (table([Short("Due (UTC)"), Long("Key"), Long("Id"), Number("Value"), Action], records.iter().map(row)))
-        @if has_more { p.notice.plain { "Later records are not shown. Search for a key or an id." } }
+        @if has_more { p.notice.plain { "Records that are due later are not shown. Search for a key or an id." } }
     })
 }
 

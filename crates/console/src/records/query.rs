@@ -66,7 +66,8 @@ impl Query {
             .get(SEARCH_PARTITIONS_MAX)
             .map(|name| name.partition)
         {
-            let remedy = format!("For the next ones, enter “{next}-” as partitions.");
+            let remedy =
+                format!("To see the next partitions, enter “{next}-” in the partitions field.");
             warnings.push(format!(
                 "{SEARCH_PARTITIONS_MAX} partitions are read at a time. {remedy}"
             ));
@@ -253,13 +254,14 @@ impl Query {
         if self.reader.sight.lacks_target() {
             let reason = "No scheduler has read this inbox yet, or you are not authorized to read its totals";
             self.warnings.push(format!(
-                "{reason}. Its target topic is therefore unknown, and all masks apply."
+                "{reason}. Its target topic is therefore unknown, and all masking rules apply."
             ));
         }
         if self.reader.sight.is_guessing() {
             let reason = "Connect did not report its dead-letter topics";
-            self.warnings
-                .push(format!("{reason}, so all masks apply to all topics."));
+            self.warnings.push(format!(
+                "{reason}, so all masking rules apply to all topics."
+            ));
         }
         self.warnings
     }

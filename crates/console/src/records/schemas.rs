@@ -110,7 +110,7 @@ async fn subjects(registry: &Client, id: SchemaId) -> Result<BTreeSet<String>, E
     // hidden whole.
     if subjects.len() > SUBJECTS_OF_SCHEMA_MAX {
         Err(Error::Schema(format!(
-            "more than {SUBJECTS_OF_SCHEMA_MAX} subjects use it"
+            "more than {SUBJECTS_OF_SCHEMA_MAX} subjects use this schema"
         )))
     } else {
         Ok(subjects)

@@ -56,7 +56,12 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         Value::String(_) => 6,
         Value::Array(_) => 7,
         Value::Map(_) => 8,
-        _ => return Err(mismatch("a value that needs no schema", value)),
+        _ => {
+            return Err(mismatch(
+                "a primitive, array or map, which needs no schema",
+                value,
+            ));
+        }
     };
 
     // Each field is a union of null and its type. A 0 chooses null, and a 1 the value that follows.

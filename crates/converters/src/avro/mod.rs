@@ -62,12 +62,12 @@ impl Format for AvroFormat {
             flag(
                 "connect.meta.data",
                 true,
-                "Whether Connect's names, versions and parameters are kept.",
+                "Whether Connect's schema names, versions and parameters are preserved in Avro schemas.",
             ),
             flag(
                 "enhanced.avro.schema.support",
                 false,
-                "Whether enums stay enums, and unions have full names.",
+                "Whether enums are preserved, and union branches use fully qualified names.",
             ),
             flag(
                 "scrub.invalid.names",
@@ -87,12 +87,13 @@ impl Format for AvroFormat {
             flag(
                 "klamm.logical.types",
                 false,
-                "Whether logical types that Connect lacks get Debezium's names.",
+                "Whether Avro logical types that Connect lacks are mapped to Debezium's schema names.",
             ),
             flag(
                 "klamm.fine.times",
                 false,
-                "The same, and a timestamp in UTC gets the parameter klamm.utc.",
+                "Whether Avro logical types that Connect lacks are mapped to Debezium's schema names, with the \
+                 parameter klamm.utc on UTC timestamps.",
             ),
             flag(
                 "klamm.aliases",

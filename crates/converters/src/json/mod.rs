@@ -58,7 +58,7 @@ impl Format for JsonFormat {
             flag(
                 "object.additional.properties",
                 true,
-                "Whether a registered schema allows other properties.",
+                "Whether generated JSON schemas allow additional properties.",
             ),
             flag(
                 "use.optional.for.nonrequired",
@@ -88,7 +88,7 @@ impl Format for JsonFormat {
             flag(
                 "ignore.modern.dialects",
                 false,
-                "Has no effect: all drafts are read the same way.",
+                "Has no effect: all JSON Schema drafts are read the same way.",
             ),
             only("json.indent.output", &["false"]),
         ])
@@ -179,7 +179,9 @@ impl Format for JsonFormat {
             .zip(schema.as_ref())
             .is_some_and(|(own, latest)| has_other_scale(own, latest))
         {
-            return Err("a decimal has a different scale in the latest version".to_owned());
+            return Err(
+                "a decimal has a different scale in the subject's latest schema version".to_owned(),
+            );
         }
         Ok(RegisteredSchema {
             schema,

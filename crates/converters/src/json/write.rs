@@ -44,7 +44,8 @@ impl Encoder<'_> {
             let converted = &self.out[start..];
             if converted != unconverted && self.alternative(union, converted) != Some(index) {
                 return Err(
-                    "it does not fit its alternative in the registered scale or unit".to_owned(),
+                    "the value no longer matches its union branch once converted to the registered schema's scale or \
+                     unit".to_owned(),
                 );
             }
             return Ok(());

@@ -108,7 +108,7 @@ impl Format for ProtobufFormat {
             flag(
                 "wrapper.for.raw.primitives",
                 true,
-                "Whether a wrapper is read as its value.",
+                "Whether a Protobuf wrapper message is read as the primitive value that it wraps.",
             ),
             flag(
                 "generate.struct.for.nulls",
@@ -118,18 +118,18 @@ impl Format for ProtobufFormat {
             flag(
                 "enhanced.protobuf.schema.support",
                 false,
-                "Whether Connect's schemas get full names.",
+                "Whether Connect schemas get fully qualified Protobuf names.",
             ),
             flag("int.for.enums", false, "Whether enums are read as numbers."),
             flag(
                 "generate.index.for.unions",
                 true,
-                "Whether the field of a oneof has its index in its name.",
+                "Whether the Connect field for a oneof has an index suffix in its name.",
             ),
             flag(
                 "flatten.unions",
                 false,
-                "Whether the members of a oneof are fields of their message.",
+                "Whether the members of a oneof are flattened into fields of the enclosing message.",
             ),
             flag(
                 "scrub.invalid.names",
@@ -139,7 +139,7 @@ impl Format for ProtobufFormat {
             flag(
                 "klamm.fine.times",
                 false,
-                "Whether times are read as Debezium's, which have finer units.",
+                "Whether times are read as Debezium's time types, which are more precise than milliseconds.",
             ),
             flag(
                 "rounding.enabled",

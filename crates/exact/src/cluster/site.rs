@@ -212,7 +212,7 @@ impl Site {
             .into_iter()
             .try_for_each(|(_, outcome)| outcome);
         outcome.context(format!(
-            "{} refuses to change the settings of {topic}",
+            "{} rejected the settings change for {topic}",
             self.name()
         ))
     }

@@ -42,7 +42,7 @@ impl Mirror {
             // The source may itself be a copy of a third cluster, or have failed over to one.
             if let Some(other) = pair.other_writer() {
                 return Err(Error::new(format!(
-                    "topic {} is written to in cluster {other}, which this flow cannot fence",
+                    "topic {} is written to in cluster {other}, which this mirror flow cannot make read-only",
                     pair.copy.name()
                 )));
             }
@@ -79,7 +79,7 @@ impl Mirror {
                     .map(|()| surveys)
             };
             fenced.await.context(format!(
-                "{} may be fenced, but has not been fully copied",
+                "{} may already be fenced (read-only), but has not been fully copied",
                 self.source.name()
             ))
         };

@@ -213,7 +213,7 @@ impl Mirror {
         let surveys = self.target.survey_everywhere(&self.flow).await?;
         match surveys.iter().flat_map(due).next() {
             Some((name, _)) => Err(Error::new(format!(
-                "a broker of {} still has the old role of topic {name}",
+                "a broker of {} has not yet applied the new mirror state of topic {name}",
                 self.target.name()
             ))),
             None => Ok(()),

@@ -56,8 +56,12 @@ impl Mirror {
             let pair = copy
                 .and_then(|copy| surveys.pair(copy))
                 .filter(|pair| pair.source.takes_writes());
-            let pair = pair
-                .ok_or_else(|| Error::new(format!("topic {topic} cannot be copied again now")))?;
+            let pair = pair.ok_or_else(|| {
+                Error::new(format!(
+                    "topic {topic} cannot be copied again now, because it is not a \
+                    mirror of a writable source topic"
+                ))
+            })?;
             self.remove_copy(pair.copy)
                 .await
                 .context(format!("topic {topic}"))

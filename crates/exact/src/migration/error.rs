@@ -12,7 +12,7 @@ pub enum Error {
         source: klamm_operations::Error,
     },
     /// The new cluster has not taken all definitions.
-    #[error("the definitions could not be copied: {0}")]
+    #[error("the topic settings, ACLs and other definitions could not be copied: {0}")]
     Definitions(#[source] klamm_operations::Error),
     /// A step of the mirror failed.
     #[error(transparent)]
@@ -33,7 +33,7 @@ pub enum Error {
     #[error("these topics were deleted in the old cluster after they were copied: {}", .0.join(", "))]
     OutdatedCopies(Vec<String>),
     /// The mirror has had these problems for too long.
-    #[error("the copies are not catching up: {}", .0.join("; "))]
+    #[error("the mirrored topics are not catching up: {}", .0.join("; "))]
     NotCatchingUp(Vec<String>),
     /// A switch was asked for before the copying.
     #[error("nothing has been copied yet")]

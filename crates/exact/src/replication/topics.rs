@@ -135,11 +135,11 @@ impl Mirror {
             Step::Delete(_) if removals == Removals::Ignored => return Ok(None),
             Step::Delete(copy) => (
                 self.delete_copy(surveys, copy).await,
-                "deleted the copy of the deleted topic",
+                "deleted the mirrored copy, because the source topic was deleted",
             ),
             Step::FenceSource(pair) => (
                 self.fence(surveys, pair, /* validate_only */ false).await,
-                "fenced it, because its copy was promoted",
+                "made the source topic read-only, because its copy was promoted",
             ),
             // The old side of a fail-over becomes a copy. This role leads to `Step::Truncate` in the next survey,
             // which removes the records that only this side has.
@@ -149,14 +149,14 @@ impl Mirror {
             ),
             Step::Truncate(pair) => (
                 self.truncate(surveys, pair).await,
-                "the copy agrees with its source again",
+                "truncated the copy to match its source again",
             ),
             Step::Copy(pair)
                 if pair.copy.topic.partitions.len() < pair.source.topic.partitions.len() =>
             {
                 (
                     self.add_partitions(pair.source).await,
-                    "added partitions to its copy",
+                    "added partitions to the mirrored copy",
                 )
             }
             Step::Copy(pair) if removals == Removals::Followed && self.needs_truncation(pair) => (
@@ -166,7 +166,7 @@ impl Mirror {
             // The ids match and the alias does not, so the source was renamed in the mirror's settings.
             Step::Copy(pair) if !self.owns(pair.copy) => (
                 self.set_role(surveys, pair, MirrorRole::Copy).await,
-                "noted the source's new alias",
+                "recorded the source cluster's new alias",
             ),
             // The lanes copy the records.
             Step::Copy(_) => return Ok(None),

@@ -201,7 +201,7 @@ impl Mirror {
         match self.target.write_shares(group, &beyond).await? {
             Commit::Stored => Ok(()),
             Commit::HasMembers => Err(Error::new(format!(
-                "share group {group} has read beyond the end of a copy; stop its members in {}",
+                "share group {group} has read beyond the end of a mirrored partition; stop its members in {}",
                 self.target.name()
             ))),
         }

@@ -308,7 +308,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
             match converted(&node.content, from, to) {
                 Ok(content) => node.content = content,
                 Err(error) => {
-                    self.refusal = Some(error.within("the reader has a different logical type"));
+                    self.refusal =
+                        Some(error.within("the reader's schema has a different logical type"));
                     return None;
                 }
             }

@@ -303,7 +303,7 @@ impl Catalog for Rest {
 
         if renamed.is_err() && has_moved {
             self.rename(kept, name).context(format!(
-                "the table {name} is now {kept}, and could not be renamed back"
+                "the table {name} was renamed to {kept}, and could not be renamed back"
             ))?;
         }
         renamed

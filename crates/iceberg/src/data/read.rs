@@ -58,8 +58,12 @@ pub(crate) fn scan(
             .iter()
             .map(|at| range(group.columns().get(*at)?, file));
         let ranges = ranges.collect::<Option<_>>();
-        let ranges = ranges
-            .ok_or_else(|| Error::new(format!("{}: a column lies outside of it", failed())))?;
+        let ranges = ranges.ok_or_else(|| {
+            Error::new(format!(
+                "{}: a column chunk lies outside the file",
+                failed()
+            ))
+        })?;
 
         // The cursors are indexed by leaf, and the leaves that are not wanted have none.
         let mut cursors: Vec<Option<Cursor>> = schema.columns().iter().map(|_| None).collect();

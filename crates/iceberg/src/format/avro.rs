@@ -39,7 +39,7 @@ pub(super) fn read<T>(
         records.push(
             Record::of(datum)
                 .and_then(&parse)
-                .ok_or("a record of it lacks a field")?,
+                .ok_or("one of its records lacks a required field")?,
         );
         Ok(())
     });

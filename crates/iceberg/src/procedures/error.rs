@@ -20,7 +20,7 @@ pub enum Error {
     #[error("{0} has no table")]
     NoTable(String),
     /// No single connector belongs to this topic or table alone.
-    #[error("{0} has several connectors, or shares one")]
+    #[error("{0} is written by several connectors, or shares its connector with other tables")]
     SeveralConnectors(String),
     /// A second connector writes the table.
     #[error("the connector {connector} writes the table {table} too; delete it first")]
@@ -34,7 +34,10 @@ pub enum Error {
     #[error("the connector {0} has not stopped within {STOP_WAIT:?}")]
     NotStopped(String),
     /// This connector's table cannot be rebuilt.
-    #[error("the connector {0} is a rebuild or has a pattern of topics")]
+    #[error(
+        "the table cannot be rebuilt, because the connector {0} is itself a rebuild or subscribes to a topic \
+        pattern"
+    )]
     NotRebuildable(String),
     /// This setting says which table is meant, and the rebuild's settings have another value.
     #[error("a rebuild cannot change {0}")]
@@ -74,7 +77,7 @@ pub enum Error {
     },
     /// The new table's connector has failed, or commits nothing any more.
     #[error(
-        "{table} has stopped with {left} offsets to go{}",
+        "the rebuild of {table} has stalled with {left} offsets to go{}",
         .problem.iter().map(|problem| format!(": {problem}")).collect::<String>()
     )]
     Stalled {

@@ -109,7 +109,7 @@ pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Res
     let fields = field_ids
         .zip(partitioning)
         .map(|(field_id, (column, transform))| {
-            let advice = "change it, or declare the column in `columns`";
+            let advice = "change partition.by, or declare the column in `columns`";
             let source = scalars.iter().find(|scalar| scalar.name == *column);
             let source = source.ok_or_else(|| {
                 Error::halt(format!(
@@ -118,7 +118,7 @@ pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Res
             })?;
             if !transform.takes(source.of) {
                 return Err(Error::halt(format!(
-                    "partition.by takes {transform} of {column}, which is a {}; {advice}",
+                    "partition.by cannot apply {transform} to {column}, which is a {}; {advice}",
                     source.of
                 )));
             }

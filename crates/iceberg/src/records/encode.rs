@@ -182,7 +182,9 @@ impl<'w> StructWriter<'w> {
         let before = self.out.len();
         let mut rescued = None;
         if Some(field.id) == self.shape.rescue_id {
-            return Err(Misfit::new("its column is the rescue column").in_field(name));
+            return Err(
+                Misfit::new("its name is reserved for the column in rescue.column").in_field(name),
+            );
         }
 
         row::begin_field(field.id, self.out);
@@ -208,7 +210,8 @@ impl<'w> StructWriter<'w> {
                 _ if earlier == again || again == Cell::Unchanged => self.out.truncate(before),
                 _ => {
                     return Err(
-                        Misfit::new("the record has two different values for it").in_field(name)
+                        Misfit::new("the record has two different values for this column")
+                            .in_field(name),
                     );
                 }
             }
@@ -241,7 +244,8 @@ impl<'w> StructWriter<'w> {
             }
             (None, Some(_)) => {
                 return Err(Misfit::new(
-                    "the table has no rescue column of the type string",
+                    "the table has no string column for rescue.column, which stores values that do not fit their own \
+                     column",
                 ));
             }
             // The value that the event leaves out may be one that was rescued.

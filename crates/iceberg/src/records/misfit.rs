@@ -47,7 +47,7 @@ impl Misfit {
     pub(super) fn advising_rescue(self) -> Error {
         match self.reason {
             Reason::Type(_) => Error::data(format!(
-                "{self}. The setting rescue.column keeps such values with their rows"
+                "{self}. Set rescue.column to keep such values in a separate JSON column"
             )),
             Reason::Other(_) => self.into(),
         }

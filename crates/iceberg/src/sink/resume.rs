@@ -102,9 +102,9 @@ impl Resume {
                 && check.epoch_end.is_some_and(|end| end <= position)
             {
                 let message = format!(
-                    "retention has removed the last record that the table has of {partition}, and its leader has \
-                     changed or restarted since. If its log was truncated then, for example by a power failure, the \
-                     table lacks records"
+                    "retention has removed the last record of {partition} that was written to the table, and its \
+                     leader has changed or restarted since. If its log was truncated then, for example by a power \
+                     failure, the table lacks records"
                 );
                 context
                     .warnings()

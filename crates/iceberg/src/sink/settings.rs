@@ -34,7 +34,7 @@ pub(super) const RULES: &[NameRule] = &[
     NameRule::ignored(
         &["iceberg.tables", "iceberg.tables.*", "iceberg.table.*"],
         Harm::Misleads,
-        "use table, mode and partition.by",
+        "use the settings table, mode and partition.by instead",
     ),
     NameRule::ignored(
         &["iceberg.control.*"],
@@ -101,7 +101,7 @@ pub(super) fn definition() -> ConfigDef {
             .default("converted")
             .one_of(&["converted", "json"]);
         setting.doc(format!(
-            "json parses the {part}'s bytes or text as JSON, with exact numbers."
+            "With json, the {part}'s bytes or text are parsed as JSON, and numbers keep their exact values."
         ))
     };
     let number = |name: &str, default: &str, min, doc: &str| {
@@ -115,24 +115,25 @@ pub(super) fn definition() -> ConfigDef {
         ),
         Setting::password("iceberg.catalog.credential").optional().doc("ID:SECRET of an OAuth2 client."),
         Setting::password("iceberg.catalog.token").optional().doc("A bearer token for the catalog."),
-        text("iceberg.catalog.oauth2-server-uri", "The token endpoint, if it is not the catalog's own."),
-        text("iceberg.catalog.scope", "The scope of tokens; the default is catalog."),
+        text("iceberg.catalog.oauth2-server-uri", "The OAuth2 token endpoint; the default is the catalog's own."),
+        text("iceberg.catalog.scope", "The OAuth2 scope to request; the default is catalog."),
         Setting::boolean("iceberg.catalog.rest.sigv4-enabled")
             .default("false")
             .doc("Whether requests are signed for AWS."),
         Setting::string("table")
             .default("default.${topic}")
-            .doc("NAMESPACE.TABLE; ${topic} stands for the topic."),
+            .doc("The table name, as NAMESPACE.TABLE; ${topic} stands for the topic."),
         Setting::string("mode")
             .default("append")
             .one_of(&["append", "upsert"])
-            .doc("upsert keeps each key's latest row."),
+            .doc("The write mode: append adds a row for each record, and upsert keeps only the latest row of each \
+                key."),
         format("key"),
         format("value"),
         Setting::string("key.column")
             .default("_kafka_key")
             .non_empty()
-            .doc("The column of an upsert's key without fields."),
+            .doc("In upsert mode, the column that stores a record key that is not a struct."),
         Setting::string("value.envelope")
             .default("auto")
             .one_of(&["auto", "debezium", "none"])
@@ -140,22 +141,26 @@ pub(super) fn definition() -> ConfigDef {
         Setting::string("unavailable.values")
             .default("fail")
             .one_of(&["fail", "null"])
-            .doc("How to handle a value that an event omits as unchanged, if its key has no row."),
+            .doc("What to do if a change event omits an unchanged value, and the table has no row for its key."),
         text(
             "rescue.column",
-            "A column for the values that fit no other, as JSON. Without it, such a record is invalid.",
+            "A column that stores, as JSON, the values that do not fit their own columns. If it is not set, such a \
+             record is invalid.",
         ),
-        text("start.offsets", "PARTITION:OFFSET, separated by commas. Earlier records are skipped."),
+        text("start.offsets", "Offsets to start from, as comma-separated PARTITION:OFFSET pairs. Earlier records are \
+            skipped."),
         Setting::list(ACCEPTED_STARTS)
             .default("")
-            .doc("Topics whose tables need no warning that they began after the first records were deleted."),
+            .doc("Topics for which no warning is shown if their earliest records were deleted before the table was \
+                filled."),
         text("table.location", "A directory for new tables, if the catalog does not choose one."),
         text("columns", "Columns with their types, such as: id long, price decimal(9,2), tags list<string>."),
         Setting::list("kafka.columns")
             .default("")
-            .doc("Any of topic, partition, offset, timestamp, key and headers."),
+            .doc("Kafka metadata to add as columns: any of topic, partition, offset, timestamp, key and headers."),
         Setting::boolean("schema.evolve").default("true").doc("Whether columns are added, widened and renamed."),
-        Setting::boolean(DROPS).default("false").doc("Whether a table loses the columns that its source drops."),
+        Setting::boolean(DROPS).default("false").doc("Whether columns that are dropped in the source are also dropped \
+            from the table."),
         text("partition.by", "The partitions of a new table, such as: day(placed), bucket(16, id)."),
         number("commit.interval.ms", "60000", 1000, "The time between a task's commits."),
         number("buffer.bytes", "33554432", 1024, "Memory for the buffered rows of a task."),
@@ -257,8 +262,8 @@ impl Settings {
             || !self.partitioning.is_empty();
         if self.copy.is_some() && (has_own_columns || !self.evolves || !self.shaping.is_upsert) {
             return Err(Error::config(
-                "the tables of a copy follow their source, so it needs mode=upsert and schema.evolve, and does not \
-                 accept columns, kafka.columns, rescue.column or partition.by",
+                "the tables of a database copy follow their source, so the connector needs mode=upsert and \
+                 schema.evolve, and does not accept columns, kafka.columns, rescue.column or partition.by",
             ));
         }
         let is_rescue = |column: &str| self.declared.rescue.as_deref() == Some(column);

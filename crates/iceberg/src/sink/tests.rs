@@ -13,7 +13,7 @@ use crate::records::shape::Shape;
 use crate::table::mark::Offsets;
 use crate::waiter::Waiter;
 
-const ADVICE: &str = ". The setting rescue.column keeps such values with their rows";
+const ADVICE: &str = ". Set rescue.column to keep such values in a separate JSON column";
 
 fn record(key: &str, value: &str) -> SinkRecord {
     let data = |text: &str| SchemaAndValue::schemaless(json::from_slice(text.as_bytes()).unwrap());

@@ -48,7 +48,7 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
     }
 
     Ok(Some(format!(
-        "the table {} exists and does not match the settings: {}. Remove them, or apply them with klamm \
+        "the table {} exists and does not match the settings: {}. Remove those settings, or apply them with klamm \
          table rebuild {topic}",
         table.target.name,
         unmet.join("; ")

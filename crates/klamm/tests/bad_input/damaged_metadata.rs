@@ -171,7 +171,7 @@ fn a_flushed_end_of_the_metadata_log_is_given_up_only_by_a_person() {
             "--execute",
         ]);
         assert!(
-            run.code == 0 && run.out.contains("Lost: the offsets"),
+            run.code == 0 && run.out.contains("Lost: the metadata log offsets"),
             "{}{}",
             run.out,
             run.err

@@ -196,11 +196,11 @@ impl LogDirs {
             match (self.catalog.get(partition), self.catalog.failed(partition)) {
                 (Some(replica), _) => (
                     replica.log.high_watermark(),
-                    "the partition's folder had lost its topic's id",
+                    "the partition's directory had lost its topic id",
                 ),
                 (None, Some(failed)) => (
                     failed.high_watermark,
-                    "the partition's folder could not be loaded",
+                    "the partition's directory could not be loaded",
                 ),
                 (None, None) => return Ok(()),
             };

@@ -38,7 +38,10 @@ impl Directories {
 
             match self.remove_indexes(directory, except) {
                 Ok(0) => {
-                    tracing::warn!("the disk of {path} is full, and there are no indexes to remove")
+                    tracing::warn!(
+                        "the disk of {path} is full, and there are no index files that could be removed to \
+                        free space"
+                    )
                 }
                 Ok(count) => tracing::warn!(
                     "the disk of {path} is full: removed {count} indexes so that the node can start. Reads are \

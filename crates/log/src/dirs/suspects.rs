@@ -17,7 +17,7 @@ use crate::error::StorageError;
 use crate::log::Log;
 use crate::sync::Mutex;
 
-const FOLDER_REMOVED: &str = "the partition's folder was removed";
+const FOLDER_REMOVED: &str = "the partition's directory was removed";
 
 /// A copy that a partition had here.
 #[derive(Clone, Debug)]
@@ -188,7 +188,11 @@ impl Suspects {
         for partition in without_folder {
             let high_watermark = offsets.high_watermarks.get(partition).unwrap_or(0);
             if high_watermark > 0 && !deleted.contains(partition) {
-                self.remember_copy(partition, high_watermark, "the partition's folder is gone");
+                self.remember_copy(
+                    partition,
+                    high_watermark,
+                    "the partition's directory is gone",
+                );
                 vanished.insert(partition.clone());
             }
         }

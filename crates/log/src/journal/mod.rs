@@ -84,7 +84,7 @@ enum OlderFile {
 
 /// The work that frees a journal's older file.
 #[derive(Debug)]
-#[must_use = "the journal fills up until this has run"]
+#[must_use = "the journal fills up until this retirement is run"]
 pub struct Retirement {
     journal: Arc<Journal>,
     up_to: Sequence,
@@ -141,7 +141,9 @@ impl Journal {
         }
         let created = Files::create(disk, &self.directory, self.file_bytes);
         if let Err(error) = &created {
-            tracing::warn!("{error}; flushing each log separately for now");
+            tracing::warn!(
+                "{error}; without a write-ahead journal, each log is flushed separately for now"
+            );
             // Files without entries do no harm if they stay.
             let _ = files::remove(disk, &self.directory, 0);
         }

@@ -92,8 +92,8 @@ pub(crate) fn run(
     // Klamm's clean stop removes the journal, so another broker has stopped here since, and may have changed the logs.
     if was_clean && !by_folder.is_empty() {
         tracing::warn!(
-            "the journal of {} is dropped, because Apache Kafka or an older Klamm has used that directory without \
-             replaying it; if the machine had lost power, records that were only in the journal are lost",
+            "the write-ahead journal of {} is dropped, because Apache Kafka or an older Klamm has used that directory \
+             without replaying it; if the machine had lost power, records that were only in the journal are lost",
             directory.display()
         );
     }
@@ -279,14 +279,14 @@ fn restore_log(
             .map_err(|e| StorageError::new(SYNC, &path, e))?;
         if let Some(position) = conflict {
             return Ok(Some(format!(
-                "{} does not match the journal at byte {position}, so another program has changed it; the journal's \
-                 records from that position onward are dropped",
+                "{} does not match the write-ahead journal at byte {position}, so another program has changed it; the \
+                 journal's records from that position onward are dropped",
                 path.display()
             )));
         }
     }
     Ok((restored_bytes > 0)
-        .then(|| format!("{restored_bytes} bytes were restored from the journal")))
+        .then(|| format!("{restored_bytes} bytes were restored from the write-ahead journal")))
 }
 
 /// Writes one entry's batches at their position, unless the segment has other records there. `end_offset` is the base

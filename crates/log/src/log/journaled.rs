@@ -295,7 +295,7 @@ impl<'a> JournalWriter<'a> {
         // A full or failing disk must not keep a topic from being deleted. The topic id guards the entries that stay.
         if let Err(error) = self.leave_journal(&exclusion) {
             tracing::warn!(
-                "{error}; entries for {} remain in the journal",
+                "{error}; entries for {} remain in the write-ahead journal",
                 self.log.dir().display()
             );
         }

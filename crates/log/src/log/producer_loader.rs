@@ -147,7 +147,7 @@ pub(super) fn replay(
         && let Err(error) = states.stage(&mut staged, header, marker, Rules::REPLICATION)
     {
         // A batch that the leader accepted is not refused, since no rule fails in replication.
-        tracing::error!(%error, "a batch in the log contradicts the producer state");
+        tracing::error!(%error, "a batch in the log is inconsistent with the producer state");
         return Vec::new();
     }
     states.commit(staged, batch.next_offset())

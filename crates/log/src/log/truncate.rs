@@ -169,7 +169,7 @@ impl<'a> Truncator<'a> {
             let short = DamagedRange::new(
                 DamageKind::Short,
                 offset..committed_end,
-                "a truncation has met missing offsets",
+                "a truncation reached a range of missing offsets",
             );
             // After an error the range holds in memory, and is stored later.
             let _ = self

@@ -138,7 +138,7 @@ fn check_redirect(from: &Url, to: &Url, has_secret: bool) -> Result<(), LoginErr
     let reason = match (from.scheme(), to.scheme()) {
         _ if has_secret => "the client secret is sent only to the configured URL",
         (_, "https") | ("http", "http") => return Ok(()),
-        _ => "keys fetched from there could be forged",
+        _ => "signing keys fetched over unencrypted HTTP could be forged",
     };
 
     let from = from.origin().ascii_serialization();

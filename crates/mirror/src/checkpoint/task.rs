@@ -32,7 +32,10 @@ impl SourceTask for CheckpointTask {
         let flow = Flow::new(config.settings())?;
         let earlier = Checkpoints::read(&flow).await;
         if let Err(error) = &earlier {
-            tracing::warn!("{flow} translates only offsets that are copied from now on: {error}");
+            tracing::warn!(
+                "{flow} cannot read its earlier checkpoints, so it translates only offsets that are copied \
+                from now on: {error}"
+            );
         }
 
         let (side, topic) = flow.offset_syncs_topic();

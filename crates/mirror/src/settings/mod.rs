@@ -61,13 +61,13 @@ pub(crate) fn source() -> ConfigDef {
         minor(
             Setting::int("replication.factor"),
             "2",
-            "Replicas of new remote topics.",
+            "The replication factor of new remote topics.",
         ),
         replicas("offset-syncs"),
         minor(
             Setting::long("offset.lag.max"),
             "100",
-            "Records between two offset syncs of a partition.",
+            "Maximum number of records between two offset syncs of a partition.",
         ),
         syncs_location(),
         minor(
@@ -158,12 +158,12 @@ fn connector(own: &[&[Setting]]) -> ConfigDef {
         minor(
             Setting::long("admin.timeout.ms"),
             "60000",
-            "Time for one admin request with its retries.",
+            "Timeout of an admin request, including its retries.",
         ),
         minor(
             Setting::class("replication.policy.class"),
             DEFAULT_POLICY,
-            "The naming of remote topics.",
+            "The class that determines the names of remote topics.",
         )
         .check(|class| match class {
             DEFAULT_POLICY | IDENTITY_POLICY => Ok(()),
@@ -172,12 +172,12 @@ fn connector(own: &[&[Setting]]) -> ConfigDef {
         minor(
             Setting::string("replication.policy.separator"),
             ".",
-            "The text between alias and topic.",
+            "The separator between the cluster alias and the topic name in remote topic names.",
         ),
         minor(
             Setting::boolean("replication.policy.internal.topic.separator.enabled"),
             "true",
-            "Whether the checkpoints and offset syncs topics use that separator too.",
+            "Whether the checkpoints and offset syncs topics also use replication.policy.separator.",
         ),
         fixed_class(ADMIN),
         minor(
@@ -265,7 +265,7 @@ fn metric_names() -> Setting {
     minor(
         Setting::list("metric.names.formats"),
         "legacy",
-        "Names of metrics: legacy, new or both.",
+        "The format of metric names: legacy, new or both.",
     )
     .check(|list| {
         let is_known = list

@@ -69,8 +69,8 @@ pub(super) struct SyncWriter {
 impl SyncWriter {
     pub(super) fn start(flow: &Flow) -> Result<Self, Error> {
         let (side, topic) = flow.offset_syncs_topic();
-        let producer =
-            Producer::new(flow.producer_config(side)?).context("the producer of offset syncs")?;
+        let producer = Producer::new(flow.producer_config(side)?)
+            .context("cannot create the producer for offset syncs")?;
         let pending = Arc::default();
         let (news, changes) = watch::channel(());
         let writing = Background::spawn(Box::pin(keep_writing(

@@ -71,7 +71,8 @@ impl SourceTask for CopyTask {
         let partitions = load(&flow, &context, settings.auto_offset_reset).await?;
         let task = Self {
             poll_bytes: POLL_BYTES.min(settings.fetch_max_bytes as usize),
-            consumer: Consumer::new(settings).context("the consumer of the source")?,
+            consumer: Consumer::new(settings)
+                .context("cannot create the consumer for the source cluster")?,
             syncs: flow
                 .is_on("emit.offset-syncs.enabled")
                 .then(|| SyncWriter::start(&flow))

@@ -38,7 +38,7 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
 
     add(
         "problems",
-        "Faults that klamm mirror status lists.",
+        "Number of problems that klamm mirror status reports.",
         &[],
         Some(status.problems.len() as f64),
     );
@@ -47,7 +47,7 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
         let labels = [("topic", topic.remote_topic.as_str())];
         add(
             "lag_records",
-            "Offsets that are not copied yet.",
+            "Mirror lag: the number of offsets that are not copied yet.",
             &labels,
             topic.lag_records.map(count),
         );
@@ -70,7 +70,7 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
         );
         add(
             "repeated_records",
-            "Records read again after a fail-over.",
+            "Records that the group would consume again after a failover.",
             &labels,
             group.repeated_records.map(count),
         );
@@ -79,7 +79,7 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
     for Skipped { kind, name, reason } in &status.skipped {
         add(
             "skipped",
-            "1 for a topic or group that is left out.",
+            "1 for a topic or group that is not mirrored.",
             &[("kind", kind), ("name", name), ("reason", reason)],
             Some(1.0),
         );

@@ -59,7 +59,8 @@ impl Observer {
             topics: Topics::new(&flow)?,
             stored: StoredState::new(&flow)?,
             isolation: config.isolation_level,
-            consumer: Consumer::new(config).context("the consumer of the source")?,
+            consumer: Consumer::new(config)
+                .context("cannot create the consumer for the source cluster")?,
         })
     }
 

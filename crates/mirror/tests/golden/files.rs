@@ -53,7 +53,7 @@ fn a_topic_that_is_left_out_has_a_reason() {
         ("a.b", Some(r"matches `\Qa.b\E` of topics.exclude")),
         (
             "C.B.orders",
-            Some("came from B, so a copy would go in a circle"),
+            Some("came from B, so mirroring it would create a replication cycle"),
         ),
         ("C.checkpoints.internal", Some("is internal")),
     ] {

@@ -88,7 +88,7 @@ impl HealthSocket {
 /// waits for the caller.
 pub(crate) fn answer(caller: &UnixStream, problems: &[String]) {
     let text = if IS_SETTING_UP.load(Ordering::Acquire) {
-        "its services or its definitions are still being set up".to_owned()
+        "its embedded services, topics or other definitions are still being set up".to_owned()
     } else if problems.is_empty() {
         READY.to_owned()
     } else {

@@ -356,9 +356,9 @@ impl Measurement {
         if topic.is_relayed {
             let share = direct / (direct + store);
             let text = format!(
-                "it is relayed, but {:.0} % of its replication bypasses the relay: a broker leads less than {}, a \
-                 follower is catching up, the delay would throttle a producer, or the object store is failing (see \
-                 klamm doctor){}",
+                "it uses relay replication, but {:.0} % of its replication bypasses the object store: a broker leads \
+                 less than {}, a follower is catching up, the delay would throttle a producer, or the object store is \
+                 failing (see klamm doctor){}",
                 share * 100.0,
                 self.shown_relay_rate_min(),
                 self.producers_needs(topic),
@@ -373,7 +373,7 @@ impl Measurement {
             Some((saving, text))
         } else {
             let text = format!(
-                "relaying it would not pay off: that requires {} on a broker",
+                "relaying it through the object store would not pay off: that requires {} on a broker",
                 self.shown_relay_rate_min()
             );
             Some((0.0, text))
@@ -424,8 +424,8 @@ impl Measurement {
             "add partitions, since batch.size is at its limit"
         };
         format!(
-            "; with its batches of {}, the relay needs {in_flight:.0} in flight for each partition, and {limited}, so \
-             first {remedy}",
+            "; with its batches of {}, relay replication needs {in_flight:.0} batches in flight for each partition, \
+             and {limited}, so first {remedy}",
             shown_bytes(batch_bytes as u64),
             in_flight = in_flight.ceil(),
         )
@@ -523,7 +523,7 @@ impl Measurement {
 fn advise_against_relay(prices: &Prices, relayed: f64, requests_per_month: f64) -> Option<Advice> {
     let saves_per_month = requests_per_month - prices.of_bytes(relayed);
     let text =
-        "klamm.replication.relay=false on all topics, since the requests cost more than they save"
+        "klamm.replication.relay=false on all topics, since the object store requests cost more than they save"
             .to_owned();
     (relayed > 0.0 && saves_per_month >= SAVING_MIN).then_some(Advice {
         topic: None,

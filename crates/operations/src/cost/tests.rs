@@ -105,7 +105,7 @@ fn the_relay_is_advised_with_what_the_measured_batches_need() {
 
     let small = relay_advice(2.5e6, 16_000.0);
     assert!(
-        small.contains("needs 102 in flight") && small.contains("set batch.size"),
+        small.contains("needs 102 batches in flight") && small.contains("set batch.size"),
         "{small}"
     );
     let large = relay_advice(3e6, 1e6);
@@ -181,7 +181,9 @@ fn a_relayed_topic_pays_for_the_requests_and_is_named_if_it_goes_directly() {
         (vec![("ill", 187.0), ("well", 99.0)], 285.0)
     );
     assert!(
-        bill.advice[0].text.starts_with("it is relayed, but 50 %"),
+        bill.advice[0]
+            .text
+            .starts_with("it uses relay replication, but 50 %"),
         "{:?}",
         bill.advice
     );

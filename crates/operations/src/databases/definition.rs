@@ -111,7 +111,7 @@ impl CopyDefinition {
             settings.extend(sink(name, &from));
             if connectors.insert(role, settings).is_some() {
                 return Err(InvalidCopy::new(
-                    "a copy has at most one SQL target and one Iceberg target",
+                    "a database copy has at most one SQL target and one Iceberg target",
                 ));
             }
         }
@@ -228,7 +228,7 @@ fn check_name(name: &str) -> Result<(), InvalidCopy> {
         return Ok(());
     }
     Err(InvalidCopy(format!(
-        "a copy's name must begin with a letter and have at most {NAME_BYTES_MAX} lower-case letters, digits \
+        "a database copy's name must begin with a letter and have at most {NAME_BYTES_MAX} lower-case letters, digits \
          and underscores"
     )))
 }
@@ -251,7 +251,7 @@ fn add_setting(
         ["name", "connector.class", NAME].contains(&setting) || MANAGED.contains(&setting);
     if is_fixed || FORBIDDEN.iter().any(|start| setting.starts_with(start)) {
         return Err(InvalidCopy(format!(
-            "a copy cannot override {given}; create the connectors yourself if you need it"
+            "a database copy cannot override {given}; create the connectors yourself if you need it"
         )));
     }
     settings.insert(setting.to_owned(), value.to_owned());
@@ -404,7 +404,8 @@ fn sink(name: &str, from: &Address) -> Settings {
 fn sql(to: &Address) -> Result<Settings, InvalidCopy> {
     if to.engine == Engine::MongoDb {
         return Err(InvalidCopy::new(
-            "MongoDB cannot be a copy's target; copy into topics, and give those to a mongodb-sink",
+            "MongoDB cannot be the target of a database copy; copy into topics, and consume those with a mongodb-sink \
+             connector",
         ));
     }
     let mut all = settings([

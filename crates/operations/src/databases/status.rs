@@ -300,7 +300,8 @@ impl DatabaseCopy {
         }
         // A source is released only as one step of a command, so that command has not ended.
         if self.source.is_released() {
-            problems.push("source: it has freed its slot and reads nothing; run the interrupted command again".to_owned());
+            problems.push("source: it has dropped its replication slot and is not reading; run the interrupted command \
+                again".to_owned());
         }
 
         let has = |state: &str| {

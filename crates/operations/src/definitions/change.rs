@@ -143,7 +143,7 @@ pub(super) fn name_of(resource: &ConfigResource) -> String {
     let kind = match resource.kind {
         ResourceType::Topic => "topic",
         ResourceType::Broker if resource.name.is_empty() => {
-            return "the default of all brokers".to_owned();
+            return "the cluster-wide broker defaults".to_owned();
         }
         ResourceType::Broker | ResourceType::BrokerLogger => "broker",
         ResourceType::ClientMetrics => "metrics subscription",

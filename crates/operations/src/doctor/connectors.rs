@@ -22,7 +22,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         match statuses {
             Ok(statuses) => report.findings.extend(judge(&statuses)),
             Err(error) => report.missed(
-                &format!("the gaps and failures of the connectors in {topic}"),
+                &format!("missing changes and failures of the connectors in {topic}"),
                 Some(error),
             ),
         }
@@ -35,7 +35,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     {
         report
             .unchecked
-            .push(format!("the gaps and failures of {hidden}"));
+            .push(format!("missing changes and failures of {hidden}"));
     }
     Ok(report)
 }
@@ -99,6 +99,6 @@ fn judge_gaps(
         .because(format!(
             "Its topics are missing database changes, so downstream data may be wrong.{reported}"
         ))
-        .step("to list each one and its fix, run this with the --url of a worker:")
+        .step("to list each gap and its fix, run this with the --url of a worker:")
         .run(describe_command(connector))
 }

@@ -53,7 +53,8 @@ fn judge_suspects(survey: &Survey, picture: &Picture) -> Option<Finding> {
     let (severity, consequence) = if is_leader_suspect {
         (
             Critical,
-            "A suspect replica is the leader, so its consumers are blocked until it is repaired.",
+            "A replica with missing or unverified records is the leader, so its consumers are blocked until it is \
+             repaired.",
         )
     } else {
         (

@@ -385,7 +385,8 @@ pub(super) fn judge_certificate(
     Some(
         finding
             .because(format!("From {} on, clients and other nodes will reject {subject}.", format_time(*expires_ms)))
-            .step("after klamm cluster init, use its --renew, or its --rotate-ca if this is the CA")
+            .step("if the cluster was created with klamm cluster init, run that command with --renew, or with \
+                --rotate-ca if this is the CA")
             .step("otherwise replace the key store, or the trust store if this is a root CA; the node reloads both \
                 automatically. Check them on that node:")
             .run(format!("klamm cert check --config server.properties --listener {listener} --server")),

@@ -48,7 +48,7 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
                     "Each partition that it writes to keeps those ids in memory for producer.id.expiration.ms.",
                 )
                 .step(advice)
-                .step("until then, limit the producer ids that each broker gives a client:")
+                .step("until the application is fixed, limit the producer ids that each broker gives a client:")
                 .run("klamm config set --cluster klamm.producer.ids.per.hour.max=NUMBER")
         })
     };

@@ -112,7 +112,8 @@ fn judge_services(acls: &[Acl], brokers: &BTreeMap<String, Settings>) -> Option<
     let finding = Finding::new(severity, "wildcard-grants", what)
         .because(why)
         .step(
-            "first grant them what they need by name, such as the subjects that producers and consumers use",
+            "first grant these principals what they need by name, such as the subjects that producers and consumers \
+             use",
         );
 
     // Only a broker that knows the setting shows it. With any other, a denial has to do its work.

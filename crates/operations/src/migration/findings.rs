@@ -169,7 +169,7 @@ impl Inventory {
                 format!("{name} specifies the plug-in {class}"),
             )
             .because("Klamm does not load Java classes, so this plug-in will not run in the new cluster.")
-            .step("do without it, or use Klamm's equivalent setting:")
+            .step("do without the plug-in, or use Klamm's equivalent setting:")
             .run(advice)
         };
         let mut findings: Vec<_> = foreign.map(finding).collect();
@@ -182,7 +182,7 @@ impl Inventory {
             findings.push(
                 Finding::new(Notice, "kerberos", "The brokers offer Kerberos")
                     .because("Klamm supports Kerberos only if it is built with the cargo feature gssapi.")
-                    .step("use such a build, with the same keytabs"),
+                    .step("use a build with that feature, and the same keytabs"),
             );
         }
         findings
@@ -293,7 +293,7 @@ impl Inventory {
         let kinds = [
             (
                 rules,
-                "to be set after the move",
+                "to be set after the migration",
                 "A rule could reject the copy of an older topic. klamm export --only topic-rules exports the rules \
                  for klamm apply.",
             ),
@@ -353,16 +353,16 @@ impl Inventory {
         let repeats: Vec<_> = repeats
             .map(|(group, count)| format!("{group} ({count})"))
             .collect();
-        let why = "This cluster reports only the first unfinished record of each partition, so the migration copies \
-            only that offset.";
+        let why = "This cluster reports only the first unacknowledged record of each partition, so the migration \
+            copies only that offset.";
         add(
             Warning,
             "share-groups",
             repeats.iter().map(String::as_str).collect(),
             "share group",
-            "finished records that may be delivered again",
+            "acknowledged records that may be delivered again",
             why,
-            "stop the producers, and let each group finish all its records before the switch",
+            "stop the producers, and let each group process all its records before the switch",
         );
 
         let why = "Klamm's Connect worker cannot run Java connectors, but Kafka's worker can run against Klamm's \
@@ -431,7 +431,8 @@ impl Inventory {
                 )
                 .because("A registry can write to the copy only after the switch.")
                 .step(
-                    "start it then, or specify both registries with --from-registry and --to-registry",
+                    "start the registry after the switch, or specify both registries with --from-registry and \
+                     --to-registry",
                 )
                 .run("klamm registry"),
             );

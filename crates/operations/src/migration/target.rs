@@ -216,7 +216,7 @@ impl Inventory {
                 ),
             )
             .because("Their mirror state would be mistaken for the progress of this migration.")
-            .step("check --from; a second cluster needs an exact mirror with an alias of its own:")
+            .step("check --from; to add a second source cluster, use an exact mirror with its own alias:")
             .run("klamm mirror --help")
         })
     }

@@ -213,7 +213,8 @@ impl Server {
 
 fn callers(config: &Config) -> Result<Callers<PermissionCache>, ServerError> {
     if config.login.is_required {
-        let problem = "callers log in with the cluster's users; remove authentication.method=BASIC";
+        let problem =
+            "clients authenticate as the Kafka cluster's users; remove authentication.method=BASIC";
         return Err(SettingError::new(AUTHORIZATION, problem).into());
     }
 

@@ -126,7 +126,7 @@ impl Node {
 
             // Consumers may skip a record whose schema does not exist, so a node that lags must not say that.
             if is_schema_not_found(&response) {
-                let cause = "This node does not have the schema, and cannot read the newest ones";
+                let cause = "This node does not have the schema, and cannot read the latest schemas from its topic";
                 return Err(Refusal::new(50002, format!("{cause}; check the brokers")));
             }
             return Ok((response, false));
@@ -169,7 +169,7 @@ impl Node {
                         format!("Error while forwarding the request to the leader {url}: {cause}"),
                     )
                 }),
-            Leader::Other { .. } => Err(no_leader("it has just changed; try again")),
+            Leader::Other { .. } => Err(no_leader("the leader has just changed; try again")),
             Leader::Unknown(reason) => Err(no_leader(&reason)),
         }
     }

@@ -102,7 +102,7 @@ impl<V> ChangeReader<V> {
 impl<V: 'static> Serde<Change<V>> for ChangeReader<V> {
     fn serialize(&self, _: &Change<V>, _: &mut Vec<u8>) -> Result<(), SerdeError> {
         Err(SerdeError::Unwritable(
-            "changes are written where they arise".to_owned(),
+            "this serde only reads table changes, and cannot serialize them".to_owned(),
         ))
     }
 

@@ -39,7 +39,7 @@ impl Plan {
             for topic in topics.filter(|topic| part.derived_topics.contains(&topic.name)) {
                 let count = counts.get(&topic.name).ok_or_else(|| {
                     StreamsError::MissingTopics(format!(
-                        "The input topics that lead to {} are missing.",
+                        "The input topics that feed repartition topic {} are missing.",
                         topic.name
                     ))
                 })?;

@@ -79,9 +79,14 @@ pub(crate) enum Mismatch {
     #[error("the serde panicked: {0}")]
     Panicked(String),
     /// The bytes are left out, since keys may be personal data.
-    #[error("a key of {stored} bytes is written back as {rewritten} different bytes")]
+    #[error(
+        "a key of {stored} bytes changes when it is deserialized and serialized again, to {rewritten} different \
+        bytes"
+    )]
     Rewritten { stored: usize, rewritten: usize },
-    #[error("a row of an earlier schema does not resolve against the new one: {0}")]
+    #[error(
+        "a stored row that was written with an earlier schema cannot be read with the new schema: {0}"
+    )]
     Unresolved(SerdeError),
 }
 

@@ -129,7 +129,7 @@ impl<K> Serde<K> for CheckedKeys<K> {
                 std::any::type_name::<K>()
             ))),
             Some(Failure::Changed(reason)) => Err(outage::give_up(format!(
-                "this version cannot take over store {}: {reason}",
+                "this application version cannot reuse the existing data of store {}: {reason}",
                 self.store
             ))),
         }

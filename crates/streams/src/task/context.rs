@@ -138,8 +138,7 @@ impl<'t> Context<'t> {
             self.graph.eager_late_records.update(|count| count + 1);
             self.warn(
                 "a record that Java Kafka Streams would accept is treated as late, because its window was closed \
-                 eagerly, as in release 0.3; with klamm.window.closing=watermark, later windows wait for such \
-                 records",
+                 eagerly, as in Klamm 0.3; with klamm.window.closing=watermark, later windows wait for such records",
             );
         }
     }

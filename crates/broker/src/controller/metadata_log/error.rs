@@ -21,7 +21,7 @@ pub enum MetadataLogError {
     #[error("the metadata log cannot be read: {0}")]
     Read(#[from] ReadError),
     /// The log takes no batch.
-    #[error("the metadata log cannot be appended to: {0}")]
+    #[error("cannot append to the metadata log: {0}")]
     Append(#[from] klamm_log::AppendError),
     /// A file of the folder cannot be read or written.
     #[error("{}: {source}", path.display())]

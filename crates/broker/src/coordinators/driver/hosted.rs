@@ -210,7 +210,7 @@ impl<M: Machine> HostedShard<M> {
             && let Err(error) = self.partition.leader().delete_records(redundant_below)
         {
             tracing::warn!(
-                "{}: superseded records could not be deleted: {error}",
+                "{}: cannot delete obsolete coordinator records: {error}",
                 self.name()
             );
         }

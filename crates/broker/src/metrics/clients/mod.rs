@@ -91,10 +91,11 @@ impl ClientMetrics {
         let current = self.pushes.lock().current(now_ms);
         page.gauge(
             "kafka_server_client_metrics_instance_count",
-            "Clients whose pushed metrics are shown.",
+            "Clients whose pushed telemetry metrics are exported by this broker.",
             current.len(),
         );
-        let help = "Pushes of client metrics that found no room.";
+        let help =
+            "Client telemetry pushes that were dropped because the broker's limit was reached.";
         page.counter(
             "klamm_client_metrics_dropped_total",
             help,

@@ -27,11 +27,12 @@ pub(crate) enum AppendError {
     NotEnoughReplicas,
     /// The log is being moved or deleted. The producer tries again, and then finds the new log or
     /// the new leader.
-    #[error("the log is being replaced")]
+    #[error("the partition's log is being moved or deleted; retry the request")]
     Replaced,
     /// Only an exact mirror writes to the topic.
     #[error(
-        "the topic is a read-only copy from cluster {source_alias}; write there, or run `klamm mirror promote`"
+        "the topic is a read-only copy from cluster {source_alias}; produce to that cluster, or run `klamm mirror \
+         promote`"
     )]
     ReadOnlyCopy { source_alias: String },
     /// Only a restore writes to the topic.
@@ -40,7 +41,9 @@ pub(crate) enum AppendError {
     )]
     BeingRestored,
     /// The topic's exact mirror is promoted, or about to be.
-    #[error("the topic is fenced for a fail-over to cluster {target_alias}; write there")]
+    #[error(
+        "the topic is fenced for a fail-over to cluster {target_alias}; produce to that cluster instead"
+    )]
     FailedOver { target_alias: String },
     /// The log rejected the batch.
     #[error(transparent)]

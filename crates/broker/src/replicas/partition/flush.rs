@@ -207,7 +207,8 @@ impl Flusher<'_> {
         let executors = &self.partition.environment.executors;
         executors.run_blocking(Box::new(move || {
             if let Err(error) = retirement.run() {
-                tracing::debug!("cannot free a journal file yet: {error}");
+                tracing::debug!("cannot reuse the older write-ahead journal file yet; its records stay in the journal: \
+                    {error}");
                 log_dirs.suspects().note_error(&error);
             }
         }));

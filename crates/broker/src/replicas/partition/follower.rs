@@ -210,7 +210,8 @@ impl<'a> Follower<'a> {
         {
             let name = partition.name();
             tracing::info!(
-                "{name} starts at offset {found}, with the batch that contains offset {log_end_offset}"
+                "{name}: restarting the log at offset {found}, the start of the leader's batch that contains offset \
+                 {log_end_offset}"
             );
             partition.read_hints.clear();
             // The log starts and ends at `found`. Its recovery point is checkpointed before the new

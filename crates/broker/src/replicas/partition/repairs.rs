@@ -163,7 +163,7 @@ impl RepairTracker<'_> {
         for loss in losses {
             let offsets = fetched.start.max(loss.start_offset)..loss.end_offset;
             if offsets.start < fetched.end.min(offsets.end) {
-                let cause = "the replica that this one was copied from had lost them";
+                let cause = "the replica that this one was copied from had lost these records";
                 log.damage_tracker().inherit_loss(offsets, cause);
                 has_any = true;
             }

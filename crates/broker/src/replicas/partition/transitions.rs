@@ -49,7 +49,7 @@ impl RoleTransitions<'_> {
         let log = partition.log();
         let tracker = log.damage_tracker();
         // After an error the range holds in memory, and the skip tries to store it again.
-        let cause = "another replica had committed them, and has lost them";
+        let cause = "another replica had committed these records, and has since lost them";
         let _ = tracker.note_short(state.history.lost_end_offset, cause);
         let loss = tracker.settle_end();
 

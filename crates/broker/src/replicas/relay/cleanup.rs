@@ -140,7 +140,8 @@ pub(super) async fn remove_old_slots(relay: Arc<Relay>) {
             && !is_failing
         {
             tracing::warn!(
-                "cannot delete relay objects from the object store; retrying in the next cleanup: {error}"
+                "cannot delete temporary relay replication objects from the object store; retrying in the next \
+                 cleanup: {error}"
             );
         }
         is_failing = removed.is_err();
@@ -198,7 +199,8 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
                         }
                         // The tier's own sweep reports a store that cannot be reached.
                         Err(error) => {
-                            tracing::debug!("postponed the cleanup of relay objects: {error}")
+                            tracing::debug!("postponed deleting temporary relay replication objects from the object \
+                                store: {error}")
                         }
                     }
                 }

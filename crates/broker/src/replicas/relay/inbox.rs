@@ -104,7 +104,7 @@ impl Inbox {
             if let Ok(mut connection) = dial().await {
                 let Err(error) = self.listen_on(&mut connection, &*store).await;
                 tracing::debug!(
-                    "cannot fetch relay object pointers from broker {}: {error}",
+                    "cannot ask broker {} which objects hold its records for relay replication: {error}",
                     self.leader_id
                 );
             }
@@ -180,7 +180,9 @@ impl Inbox {
         };
         let Some((start, length)) = start.zip(u64::try_from(pointer.length).ok()) else {
             return Box::pin(async move {
-                Err(format!("the pointer to relay object {key} is invalid"))
+                Err(format!(
+                    "the leader sent an invalid reference to relay replication object {key}"
+                ))
             });
         };
 

@@ -127,7 +127,8 @@ impl Requests {
         let own_id = self.node.node_id();
         *self.removal_trouble.lock() = failure.map(|reason| {
             format!(
-                "broker {own_id} cannot delete from the object store, so relay objects are accumulating there: {}",
+                "broker {own_id} cannot delete from the object store, so temporary objects from relay replication are \
+                 accumulating there: {}",
                 brief(reason)
             )
         });
@@ -160,21 +161,21 @@ impl Requests {
         trouble.latest_ms = now_ms;
         if now_ms - trouble.since_ms < RELAY_TROUBLE_MS {
             return tracing::debug!(
-                "replicating the records of broker {leader_id} directly instead of through the relay: {reason}"
+                "replicating the records of broker {leader_id} directly instead of through the object store: {reason}"
             );
         }
 
         let own_id = self.node.node_id();
         let reason = brief(reason);
         let what = match request {
-            StoreRequest::Put => format!("broker {own_id} cannot write to the store"),
+            StoreRequest::Put => format!("broker {own_id} cannot write to the object store"),
             _ => format!(
-                "broker {own_id} cannot get the records of broker {leader_id} through the store"
+                "broker {own_id} cannot get the records of broker {leader_id} through the object store"
             ),
         };
         let text = format!(
-            "{what}, so relayed topics are replicated directly, at the full cross-zone cost (new object store \
-             settings or credentials require a restart): {reason}"
+            "{what}, so topics with klamm.replication.relay are replicated directly, at the full cross-zone cost (new \
+             object store settings or credentials require a restart): {reason}"
         );
 
         // Each failure updates the text, but only the first report is logged as an event.

@@ -109,8 +109,8 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         let way = backlog.beat(&produced, was_open, now_ms);
         if let Way::Throttled { hold_ms } = way {
             tracing::warn!(
-                "relay replication is slowing down a producer, so this broker replicates directly for {} s; `klamm \
-                 cluster cost` shows what the producer needs",
+                "replication through the object store is slowing down a producer, so this broker replicates directly \
+                 for {} s; `klamm cluster cost` shows what the producer needs",
                 hold_ms / 1000
             );
         }
@@ -308,7 +308,7 @@ impl Sender {
         };
         let objects =
             objects::read(pieces, bounds.relay_object_bytes_max).unwrap_or_else(|error| {
-                tracing::debug!("replicating one round of records directly instead of through the relay: {error}");
+                tracing::debug!("replicating these records directly instead of through the object store: {error}");
                 // The breaker permits nothing more until it has the outcome of its probe.
                 if permit == Permit::Probe {
                     self.breaker.lock().ended(
@@ -340,7 +340,10 @@ impl Sender {
                     .await
                     .map(|()| key)
             }
-            None => Err("no log directory has an id".to_owned()),
+            None => Err(
+                "cannot generate an object key, because no log directory has a directory id"
+                    .to_owned(),
+            ),
         };
 
         self.breaker

@@ -194,7 +194,7 @@ pub(super) fn tell_of_loss(replicas: &Replicas, partition: &Partition, loss: &Da
         replicas,
         partition,
         /* is_warning */ true,
-        &format!("{loss}. No replica has them; see `klamm manual disasters`"),
+        &format!("{loss}. No replica has these records; see `klamm manual disasters`"),
     );
 }
 
@@ -409,7 +409,7 @@ impl Repair<'_> {
             Outcome::Refetch => {
                 self.tell_once(
                     /* is_warning */ true,
-                    "the leader has no batches that fit the damaged range, or does not support repairs, so this \
+                    "the leader has no batches that match the damaged range, or does not support repairs, so this \
                      replica fetches the log again"
                         .to_owned(),
                 );
@@ -440,8 +440,8 @@ impl Repair<'_> {
             repairs.set_gap_policy(GapPolicy::Keep);
         }
 
-        let text = "its missing records are not copied back, because they need too much of the free disk space; \
-                    add space, or remove them from all replicas with `klamm topic delete-records`";
+        let text = "its missing records are not fetched from other replicas, because they need too much of the free \
+            disk space; add space, or remove them from all replicas with `klamm topic delete-records`";
         self.tell_once(/* is_warning */ true, text.to_owned());
     }
 

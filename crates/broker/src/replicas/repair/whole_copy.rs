@@ -203,7 +203,9 @@ async fn advance(repair: &mut Repair<'_>, mut copy: WholeCopy) -> Result<(), Shu
                 }
                 Err(NoOffer::Unavailable) => return copy.fail(repair, "it does not respond").await,
                 Err(NoOffer::ServesNoRepairs) => {
-                    return copy.fail(repair, "it does not support repairs").await;
+                    return copy
+                        .fail(repair, "that broker does not support replica repair")
+                        .await;
                 }
             };
         copy.failures = 0;

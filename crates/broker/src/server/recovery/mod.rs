@@ -331,7 +331,7 @@ impl Target<'_> {
             &**disk,
             &dir,
             unique,
-            "klamm quorum recover has replaced it",
+            "klamm quorum recover has replaced this metadata log",
         )?;
         // The old log's entries in the directory's checkpoints would not fit the new one.
         self.dirs

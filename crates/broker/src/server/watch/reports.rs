@@ -277,8 +277,8 @@ impl<'b> Reporter<'b> {
                 Ok(response) if !response.error_code.is_error() => return response,
                 Err(PeerError::Unsupported { .. }) => {
                     if !self.has_warned.replace(true) {
-                        let text = "this broker cannot step down while the active controller is Apache Kafka or an \
-                                    older Klamm";
+                        let text = "this broker cannot give up its leaderships while the active controller is Apache \
+                            Kafka or an older Klamm";
                         tell(self.broker, /* is_warning */ true, text);
                     }
                     return std::future::pending().await;

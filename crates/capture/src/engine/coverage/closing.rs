@@ -171,7 +171,8 @@ impl Coverage {
                 gap.table == table && !gap.is_lasting && is_proven
             };
             for gap in state.gaps.extract_if(.., is_closed) {
-                tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has closed gap {} in {table}", gap.id);
+                tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has filled in the \
+                    missing changes of gap {} in {table}", gap.id);
             }
 
             // The snapshot has replaced all records that lacked the ids of their columns.
@@ -195,8 +196,8 @@ impl Coverage {
 
     fn warn_of_remains(&self, table: &str, reason: &str) {
         let message = format!(
-            "the snapshot of {table} does not close its gaps, since rows that it has lost may remain in its copies: \
-             {reason}. Remove those rows from the copies, and then add the gaps to {ACCEPTED_IDS}"
+            "the snapshot of {table} does not close its gaps, since rows deleted from the table may remain downstream: \
+             {reason}. Remove those rows from the downstream systems, and then add the gap ids to {ACCEPTED_IDS}"
         );
         self.warnings.set(&subject(table), &message);
     }

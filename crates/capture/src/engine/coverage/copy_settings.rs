@@ -54,31 +54,36 @@ impl CopySettings {
                 Setting::long(BUDGET)
                     .default("36000000")
                     .at_least(1)
-                    .doc("Maximum rows per hour that a copy's snapshots read while streaming."),
+                    .doc("Maximum number of rows per hour that a database copy reads in snapshots while it streams \
+                        changes."),
             )
             .define(Setting::long(COMPARE_INTERVAL).optional().doc(
-                "How often a copy compares each table in the background; 0 turns that off. The default is one day, \
-                 or 0 for a copy created by 0.3.0.",
+                "How often a database copy compares each table in the background; 0 disables this. The default is one \
+                 day, or 0 for a copy created by Klamm 0.3.0.",
             ))
             .define(
                 Setting::int(GENERATION)
                     .default("1")
                     .at_least(1)
-                    .doc("2 for a copy created by 0.4.0 or later; klamm database sets it."),
+                    .doc("Format version of the database copy: 2 if it was created by Klamm 0.4.0 or later. Set by \
+                        klamm database."),
             )
             .define(Setting::list(REBUILT).default("").doc(
-                "Patterns for the rebuilt tables of a copy created by 0.3.0; klamm database sets it.",
+                "Patterns for the tables that were rebuilt in a database copy created by Klamm 0.3.0. Set by klamm \
+                 database.",
             ))
             .define(choice(TYPES, &["portable", "native", "text"]).doc(
-                "How a copy's records describe the source's types; klamm database sets it.",
+                "How the records of a database copy represent the source's column types. Set by klamm database.",
             ))
             .define(
                 Setting::boolean(RELEASE)
                     .optional()
-                    .doc("A copy's task drops its slot and reads nothing; klamm database sets it."),
+                    .doc("If true, the task of a database copy drops its replication slot and stops reading. Set by \
+                        klamm database."),
             )
             .define(Setting::boolean(NEW).default("false").doc(
-                "Validation rejects leftovers from another copy with this name; klamm database sets it.",
+                "If true, validation rejects leftovers from an earlier database copy with the same name. Set by klamm \
+                 database.",
             ))
     }
 

@@ -149,21 +149,24 @@ impl Coverage {
         CopySettings::config()
             .define(list(
                 ACCEPTED_IDS,
-                "The ids of accepted gaps, which the status no longer shows.",
+                "Ids of the gaps (changes missing from the topics) that an operator has accepted; the status no longer \
+                 shows them.",
             ))
             .define(list(
                 ACCEPTED_TABLES,
-                "Patterns for tables whose gaps are only logged.",
+                "Patterns for tables whose gaps (changes missing from the topics) are only logged, and not shown in \
+                 the status.",
             ))
             .define(
                 Setting::boolean(ACCEPTED_RENAMES).default("false").doc(
-                    "A table's renamed column is not a gap, since the topics' readers follow it.",
+                    "If true, a column rename is not reported as missing changes, because the topics' consumers handle \
+                     renames.",
                 ),
             )
             .define(
                 Setting::boolean(COLUMN_IDS)
                     .default("false")
-                    .doc("The schema of a table's rows has each column's id and source type."),
+                    .doc("Whether row schemas include each column's id and source type."),
             )
     }
 
@@ -207,7 +210,12 @@ impl Coverage {
                 .and_then(|offset| offset.get(name))
                 .and_then(Value::as_str)
         };
-        let malformed = |_| Error::halt("the stored gaps are malformed; remove that offset");
+        let malformed = |_| {
+            Error::halt(
+                "the connector offset that lists missing changes (gaps) is malformed; remove \
+            that offset",
+            )
+        };
         let mut gaps: Vec<Gap> =
             serde_json::from_str(json("gaps").unwrap_or("[]")).map_err(malformed)?;
         let keys = serde_json::from_str(json("keys").unwrap_or("{}")).map_err(malformed)?;
@@ -384,7 +392,7 @@ impl Coverage {
         if is_known {
             self.open_gap_now(
                 table,
-                "it was left out for a while, and the rows that were deleted meanwhile have no events",
+                "it was excluded for a while, and rows that were deleted in that time have no delete events",
             );
         }
     }
@@ -515,13 +523,14 @@ impl Coverage {
             };
 
             let advice = match harm {
-                _ if *is_lasting => "Bring the copies up to date, and then",
+                _ if *is_lasting => "Bring the downstream systems up to date, and then",
                 GapImpact::Rows => {
-                    "Request a snapshot of the table, which also deletes the rows that it has lost; or"
+                    "Request a snapshot of the table, which also sends delete events for rows that no longer exist; or"
                 }
                 GapImpact::Values => "Request a snapshot of the table, or",
                 GapImpact::Table => {
-                    "If a table has that name again, request its snapshot. Otherwise keep or remove its copies, and"
+                    "If a table with that name exists again, request a snapshot of it. Otherwise keep or remove its \
+                     downstream data, and"
                 }
             };
             self.warnings.set(
@@ -532,7 +541,8 @@ impl Coverage {
 
         if shown.len() > GAPS_SHOWN_MAX {
             let message = format!(
-                "there are further gaps; the offsets list them, and {ACCEPTED_TABLES} accepts many"
+                "there are more gaps than shown here; the connector's offsets list them all, and {ACCEPTED_TABLES} \
+                 accepts them by table"
             );
             self.warnings.set(" gaps", &message);
         } else {

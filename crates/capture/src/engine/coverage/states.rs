@@ -124,7 +124,10 @@ impl Coverage {
             Some(reason) => ("waiting", Some(reason)),
             None if has_job && work.budget.is_spent() => (
                 "queued",
-                Some("snapshots have used up their budget, and go on at its rate".to_owned()),
+                Some(
+                    "snapshots have reached their limit of rows per hour, and are throttled"
+                        .to_owned(),
+                ),
             ),
             None if is_swept || (has_job && known.rows_read > 0) => ("copying", cause),
             // A table that is left out is not captured yet.
@@ -136,9 +139,9 @@ impl Coverage {
             None if work.changed.contains_key(table) => {
                 facts["complete_until_ms"] = known.snapshot_until_ms.into();
                 let reason = if state.cascaded.contains(table) {
-                    "a foreign key may have changed it without events, so it is read again"
+                    "a cascading foreign key may have changed it without change events, so it is read again"
                 } else {
-                    "it has no key, so it is read again after changes"
+                    "it has no key, so the whole table is read again after it changes"
                 };
                 ("behind", Some(reason.to_owned()))
             }

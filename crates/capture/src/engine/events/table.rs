@@ -116,7 +116,7 @@ impl Table {
             } = &columns[index];
             let schema = schema.clone().ok_or_else(|| {
                 Error::data(format!(
-                    "the key column {name}.{column} has a type that events leave out; set \
+                    "the key column {name}.{column} has an unsupported type that is omitted from change events; set \
                      include.unknown.datatypes=true"
                 ))
             })?;
@@ -183,7 +183,7 @@ impl Table {
         {
             if common.withheld.has(&column) {
                 return Err(Error::data(format!(
-                    "its key column {column} may be an excluded one; if it may be copied, add it to \
+                    "its key column {column} may be an excluded one under a new name; if it may be copied, add it to \
                      source.column.reveal.list"
                 )));
             }

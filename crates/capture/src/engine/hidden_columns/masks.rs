@@ -42,7 +42,7 @@ impl Masks {
             Setting::list(format!("{noun}.propagate.source.type"))
                 .default("")
                 .doc(format!(
-                    "Patterns for {form} whose schemas name the column's type."
+                    "Regular expressions for {form}; the schemas of matching columns include the source column type."
                 ))
         };
         ConfigDef::new()
@@ -205,8 +205,8 @@ impl Mask {
             }
             _ if schema.kind() != Type::String => {
                 return Err(Error::data(format!(
-                    "{name} is named in a column.mask setting, but only text can be masked; name it in \
-                     column.exclude.list"
+                    "{name} is named in a column.mask setting, but only text can be masked; add it to \
+                     column.exclude.list instead"
                 )));
             }
             // A hash is cut to the column's length, so that it fits a column of the same type.

@@ -271,9 +271,8 @@ impl CommonSettings {
             return Ok(());
         }
         Err(Error::halt(format!(
-            "the settings hide {former}, but a partition's own topic would have it as {name}. To continue without a \
-             gap, \
-             add that name to the same setting, or to column.reveal.list if it may be published"
+            "the settings mask or exclude {former}, but the topic of a table partition would expose it as {name}. To \
+             continue without a gap, add that name to the same setting, or to column.reveal.list if it may be published"
         )))
     }
 
@@ -288,7 +287,7 @@ impl CommonSettings {
             return warnings.clear(SUBJECT);
         }
         let message = format!(
-            "these patterns match no captured column, so they hide nothing: {}",
+            "these masking or exclusion patterns match no captured column, so they hide nothing: {}",
             idle.join(", ")
         );
         warnings.set(SUBJECT, &message);
@@ -321,13 +320,14 @@ impl CommonSettings {
 fn exposure(name: &str, former: &str) -> Error {
     let (cause, remedy) = if name == former {
         (
-            "the log still has changes from before it was renamed or dropped".to_owned(),
+            "the database's log still has changes from before the column was renamed or dropped"
+                .to_owned(),
             "hide it again",
         )
     } else {
         (
-            format!("it may be the column that they hid as {former}, or a copy of it"),
-            "add its name to that mask, truncation or column list, and keep the old name",
+            format!("it may be the hidden column {former} under a new name, or a copy of it"),
+            "add the new name to the setting that masks, truncates or excludes the column, and keep the old name",
         )
     };
     Error::halt(format!(

@@ -16,8 +16,11 @@ impl Filter {
     pub(crate) fn config(noun: &str, form: &str) -> ConfigDef {
         let list = |verb| Setting::list(format!("{noun}.{verb}.list")).default("");
         ConfigDef::new()
-            .define(list("include").doc(format!("Patterns for {form}; all if empty.")))
-            .define(list("exclude").doc(format!("Patterns for {form} to leave out.")))
+            .define(list("include").doc(format!(
+                "Regular expressions for {form} to include; if empty, all are \
+                included."
+            )))
+            .define(list("exclude").doc(format!("Regular expressions for {form} to exclude.")))
     }
 
     pub(crate) fn new(config: &Config, noun: &str) -> Result<Self, Error> {

@@ -92,10 +92,14 @@ impl CommonSettings {
             .and(Masks::config())
             .define(text("message.key.columns", "Custom key columns, as in public.a:x,y;public.b:z."))
             .define(flag("skip.messages.without.change", "false", "Skips updates that change no captured column."))
-            .define(flag("provide.transaction.metadata", "false", "Marks each transaction's begin and end."))
-            .define(flag("extended.headers.enabled", "true", "Headers name the connector and its run."))
-            .define(list("snapshot.include.collection.list", "Patterns for the first snapshot's tables."))
-            .define(list(OVERRIDES, "Tables with a custom snapshot query, given in THIS_SETTING.TABLE."))
+            .define(flag("provide.transaction.metadata", "false", "Whether BEGIN and END events are emitted for each \
+                transaction."))
+            .define(flag("extended.headers.enabled", "true", "Whether records get headers that identify the connector \
+                and its current run."))
+            .define(list("snapshot.include.collection.list", "Regular expressions for the tables to include in the \
+                initial snapshot."))
+            .define(list(OVERRIDES, "Tables with a custom snapshot query. Each query goes in a setting with this name \
+                followed by a dot and the table name."))
             .define(text("heartbeat.action.query", "A statement to run at each heartbeat."))
             .define(
                 Setting::int("heartbeat.interval.ms")
@@ -111,7 +115,8 @@ impl CommonSettings {
             )
             .define(
                 choice("event.converting.failure.handling.mode", &["warn", "skip", "fail"])
-                    .doc("Unless fail, a value that its schema cannot express becomes null, with a warning."),
+                    .doc("What to do with a value that does not fit its schema: fail stops the task, while warn and \
+                        skip send null and a warning."),
             )
     }
 
@@ -130,18 +135,21 @@ impl CommonSettings {
             .define(list(
                 "column.reveal.list",
                 "",
-                "Patterns for renamed columns that need no longer be hidden.",
+                "Regular expressions for renamed columns that may be published although they were masked or excluded \
+                 under their old name.",
             ))
             .define(
                 Setting::boolean("tombstones.on.delete")
                     .default("true")
-                    .doc("A tombstone follows each delete event."),
+                    .doc("Whether each delete event is followed by a tombstone."),
             )
-            .define(list("skipped.operations", "t", "Any of c, u, d and t (truncate), or none."))
+            .define(list("skipped.operations", "t", "Operations to skip: any of c (create), u (update), d (delete) and \
+                t (truncate), or none."))
             .and(Requests::config())
             .define(
                 choice("snapshot.new.tables", &["parallel", "off"])
-                    .doc("parallel reads the existing rows of a newly captured table while streaming."),
+                    .doc("With parallel, the existing rows of a newly captured table are read while streaming \
+                        continues."),
             )
     }
 
@@ -229,7 +237,7 @@ impl CommonSettings {
         self.coverage.note_doubt(
             table,
             place,
-            "it was truncated, and skipped.operations leaves that event out",
+            "it was truncated, and skipped.operations suppresses truncate events",
         );
     }
 
@@ -272,7 +280,7 @@ impl CommonSettings {
             .into_iter()
             .any(|op| self.skips(op))
         {
-            Some("skipped.operations leaves out changes of rows")
+            Some("skipped.operations suppresses some row changes")
         } else {
             self.snapshot_statement(name)
                 .map(|_| "its query in snapshot.select.statement.overrides may leave out rows")
@@ -367,8 +375,13 @@ fn key_columns(text: &str) -> Result<Vec<Patterns>, Error> {
         .map(str::trim)
         .filter(|entry| !entry.is_empty())
     {
-        let malformed =
-            || Error::invalid_value(NAME, entry, "an entry is SCHEMA.TABLE:COLUMN,COLUMN");
+        let malformed = || {
+            Error::invalid_value(
+                NAME,
+                entry,
+                "each entry must have the form SCHEMA.TABLE:COLUMN,COLUMN",
+            )
+        };
         let (table, columns) = entry.rsplit_once(':').ok_or_else(malformed)?;
         for column in columns.split(',').map(str::trim) {
             if column.is_empty() {
@@ -397,7 +410,7 @@ fn snapshot_statements(config: &Config) -> Result<BTreeMap<String, String>, Erro
 
     match given.keys().next() {
         Some(table) => Err(Error::config(format!(
-            "{table} has a query, but is not listed in {OVERRIDES}"
+            "{table} has a custom snapshot query, but is not listed in {OVERRIDES}"
         ))),
         None => Ok(statements),
     }

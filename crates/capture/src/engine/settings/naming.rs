@@ -44,11 +44,11 @@ impl Naming {
             ))
             .define(
                 Adjustment::setting("schema.name.adjustment.mode")
-                    .doc("Adjusts schema names for Avro."),
+                    .doc("How schema names are adjusted to be valid in Avro."),
             )
             .define(
                 Adjustment::setting("field.name.adjustment.mode")
-                    .doc("Adjusts field names for Avro."),
+                    .doc("How field names are adjusted to be valid in Avro."),
             )
     }
 

@@ -5,7 +5,8 @@ use klamm_connect_api::config::{ConfigDef, NameRule};
 
 use crate::engine::{CHANNELS_RULE, CONSUMER_RULE};
 
-pub(crate) const REMOVE: &str = "remove it if the behaviour in `klamm manual capture` suits you";
+pub(crate) const REMOVE: &str =
+    "remove the setting if the behaviour described in `klamm manual capture` is acceptable";
 
 /// Present names, each with that of Debezium 1. [`RULES`] refuse a former name only if it is not obeyed.
 const FORMER_NAMES: [(&str, &str); 11] = [
@@ -36,7 +37,7 @@ pub(crate) fn with_former_names(definition: ConfigDef) -> ConfigDef {
 pub(crate) const SERVER_NAME_RULE: NameRule = NameRule::ignored(
     &["database.server.name"],
     Unknown,
-    "topic.prefix has replaced it, so remove it",
+    "this setting was replaced by topic.prefix, so remove it",
 )
 .unless(|value, settings| {
     settings
@@ -72,13 +73,13 @@ pub(crate) const RULES: &[NameRule] = &[
             "column.blacklist",
         ],
         Exposes,
-        "its current name ends in include.list or exclude.list",
+        "the setting was renamed, and now ends in include.list or exclude.list",
     ),
     SERVER_NAME_RULE,
     NameRule::ignored(
         &["heartbeat.topics.prefix"],
         Misleads,
-        "its current name is topic.heartbeat.prefix",
+        "the setting was renamed to topic.heartbeat.prefix",
     )
     .unless_is(&["__debezium-heartbeat"]),
     NameRule::ignored(
@@ -104,7 +105,7 @@ pub(crate) const RULES: &[NameRule] = &[
             "transaction.metadata.factory",
         ],
         Misleads,
-        "it names Java classes; run the connector in Kafka's own worker if you need them",
+        "the setting specifies Java classes; if you need them, run the connector in an Apache Kafka Connect worker",
     ),
     NameRule::ignored(
         &["snapshot.query.mode"],
@@ -122,7 +123,7 @@ pub(crate) const RULES: &[NameRule] = &[
     NameRule::ignored(
         &["notification.enabled.channels"],
         Misleads,
-        "the task's status shows the snapshots",
+        "snapshot progress is shown in the task's status instead",
     )
     .unless(|channels, _| !channels.contains("sink")),
     NameRule::ignored(

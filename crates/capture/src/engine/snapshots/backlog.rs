@@ -106,8 +106,11 @@ impl Backlog {
         let text = |offset: Option<&Map>, name| {
             offset?.get(name).and_then(Value::as_str).map(str::to_owned)
         };
-        let malformed =
-            |_| Error::halt("the stored state of snapshots is malformed; remove that offset");
+        let malformed = |_| {
+            Error::halt(
+                "the connector offset that tracks snapshots is malformed; remove that offset",
+            )
+        };
 
         let mut backlog: Self = match text(stored, "backlog") {
             Some(json) => serde_json::from_str(&json).map_err(malformed)?,
@@ -276,7 +279,9 @@ impl Backlog {
                         .iter()
                         .any(|table| patterns.matches(&dotted(table)).unwrap_or(true))
                     {
-                        return Err(Error::data("one of its conditions names no captured table"));
+                        return Err(Error::data(
+                            "a filter condition in the snapshot request matches no captured table",
+                        ));
                     }
                 }
 
@@ -305,7 +310,9 @@ impl Backlog {
                 }
 
                 if !is_found {
-                    return Err(Error::data("it names no captured table"));
+                    return Err(Error::data(
+                        "the snapshot request matches no captured table",
+                    ));
                 }
             }
             // A signal without patterns stops all jobs. A job stays if its match fails with an error.

@@ -30,26 +30,27 @@ impl Requests {
             .define(list(
                 CHANNELS,
                 "source",
-                "Signals come from a table (source), a topic (kafka) or both.",
+                "Channels for signals such as snapshot requests: a database table (source), a topic (kafka) or both.",
             ))
             .define(list(
                 "signal.data.collection",
                 "",
-                "The table whose new rows are signals.",
+                "The database table into which signals, such as snapshot requests, are inserted.",
             ))
             .and(SignalTopic::config())
             .define(list(
                 "snapshot.request.tables",
                 "",
-                "Patterns for tables to read again while streaming.",
+                "Regular expressions for the tables to snapshot again while streaming; see snapshot.request.id.",
             ))
             .define(
                 Setting::string("snapshot.request.id")
                     .default("")
-                    .doc("Each new value reads the tables of snapshot.request.tables once."),
+                    .doc("Change this value to trigger one snapshot of the tables in snapshot.request.tables."),
             )
             .define(Setting::string(CONDITIONS).default("").doc(
-                "Limits that snapshot to some rows: a JSON object from SCHEMA.TABLE to a condition in SQL.",
+                "Row filters for the snapshot of snapshot.request.tables: a JSON object that maps SCHEMA.TABLE to a \
+                 SQL condition.",
             ))
             .define(
                 Setting::int("incremental.snapshot.chunk.size")

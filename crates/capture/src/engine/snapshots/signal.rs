@@ -46,7 +46,9 @@ impl Signal {
     pub(crate) fn parse(kind: &str, data: &str) -> Result<Self, Error> {
         let read = || match data.trim() {
             "" => Ok(Data::default()),
-            json => serde_json::from_str::<Data>(json).context("its data is not valid"),
+            json => {
+                serde_json::from_str::<Data>(json).context("the signal's data field is not valid")
+            }
         };
         Ok(match kind.trim() {
             "execute-snapshot" => Self::execute(read()?)?,
@@ -63,7 +65,7 @@ impl Signal {
         let kind = data.kind.unwrap_or_default().to_ascii_lowercase();
         if !["", "incremental", "blocking"].contains(&kind.as_str()) {
             return Err(Error::data(
-                "the type in its data is neither incremental nor blocking",
+                "the snapshot type in the signal's data must be incremental or blocking",
             ));
         }
 

@@ -32,7 +32,7 @@ const WAITING_MAX: usize = 16;
 pub(crate) const CHANNELS_RULE: NameRule = NameRule::ignored(
     &[CHANNELS],
     Misleads,
-    "its channels are source and kafka, and kafka needs signal.kafka.bootstrap.servers",
+    "the supported channels are source and kafka, and kafka needs signal.kafka.bootstrap.servers",
 )
 .unless(|channels, settings| {
     let has_servers = settings
@@ -97,7 +97,8 @@ impl SignalTopic {
             .define(
                 Setting::string("signal.kafka.groupId")
                     .default("kafka-signal")
-                    .doc("Signals before this group's offsets are skipped on the first start."),
+                    .doc("Consumer group of the signal topic. On the first start, signals before this group's \
+                        committed offsets are skipped."),
             )
     }
 
@@ -159,7 +160,7 @@ impl SignalTopic {
         sender: &mpsc::Sender<TopicSignal>,
         warnings: &Warnings,
     ) -> Result<(), Error> {
-        const LOOK_UP: &str = "it cannot be looked up";
+        const LOOK_UP: &str = "the topic's metadata cannot be fetched";
         let mut consumer =
             Consumer::new(self.consumer.clone()).context("its consumer cannot start")?;
         let topic = consumer.topic(&self.name).await.context(LOOK_UP)?;
@@ -237,7 +238,7 @@ impl SignalTopic {
 
 fn parse(value: &[u8]) -> Result<Signal, Error> {
     let Message { kind, data } =
-        serde_json::from_slice(value).context("it is not JSON with a type field")?;
+        serde_json::from_slice(value).context("the signal is not JSON with a type field")?;
     Signal::parse(
         &kind,
         &data.map(|data| data.to_string()).unwrap_or_default(),

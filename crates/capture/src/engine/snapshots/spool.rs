@@ -17,7 +17,7 @@ use crate::engine::{Backlog, Job, Name};
 use crate::limits::{EVENT_BATCH_BYTES, SPOOL_PAGE_ROWS};
 
 const FAILED: &str =
-    "the temporary file for the rows of a table without a key has failed; check TMPDIR";
+    "cannot use the temporary file that buffers the rows of a table without a key; check TMPDIR";
 
 /// The spools by their tables, each with the definition `D` that its rows have.
 pub(crate) struct Spools<D>(BTreeMap<Name, (D, Spool)>);

@@ -63,7 +63,8 @@ impl Fences {
             let next = fence.get_i64("next")?;
             if is_taken && spans.get(id).is_some_and(|(first, _)| *first < next) {
                 return Err(Error::new(format!(
-                    "another task has written {id} up to offset {next} since this one started, so this one must start again"
+                    "another task has written {id} up to offset {next} since this one started, so this task must \
+                     restart"
                 ))
                 .into());
             }

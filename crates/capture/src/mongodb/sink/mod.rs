@@ -54,11 +54,12 @@ impl Writer for Sink {
             Setting::string("collection")
                 .default("${topic}")
                 .non_empty()
-                .doc("${table} is the topic after its last dot."),
+                .doc("The collection to write to; ${table} stands for the part of the topic name after its last dot."),
             choice("document.format", &["struct", "json"])
-                .doc("Documents are structs or maps, or Extended JSON text."),
+                .doc("The format of record values: structs or maps (struct), or Extended JSON text (json)."),
             choice("timestamp.handling.mode", &["date", "truncate", "string"])
-                .doc("date refuses a timestamp that is finer than milliseconds."),
+                .doc("How timestamps are stored; with date, a timestamp that is more precise than milliseconds is \
+                    rejected."),
             Merges::setting(),
         ]
         .into_iter()

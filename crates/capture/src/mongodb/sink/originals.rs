@@ -65,7 +65,7 @@ impl Writer for DebeziumSink {
             .define(
                 Setting::string(COLLECTION_FORMAT)
                     .default("${topic}")
-                    .doc("${topic} has _ in place of each dot."),
+                    .doc("The collection name; ${topic} stands for the topic name with each dot replaced by _."),
             )
     }
 
@@ -73,7 +73,8 @@ impl Writer for DebeziumSink {
         let collection_format: String = config.get(COLLECTION_FORMAT)?;
         if collection_format.replace("${topic}", "").contains("${") {
             return Err(Error::config(format!(
-                "{COLLECTION_FORMAT} may have only ${{topic}}; use the transform RegexRouter"
+                "{COLLECTION_FORMAT} supports only the placeholder ${{topic}}; use the RegexRouter transform for other \
+                 names"
             )));
         }
         let own = [("database", config.get("sink.database")?)];
@@ -111,13 +112,13 @@ impl Writer for DebeziumSink {
 fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
     if record.value.value.field("op").is_none() {
         return Err(Error::data(
-            "it is not a change event; mongodb-sink writes other records",
+            "it is not a change event; use the mongodb-sink connector for other records",
         ));
     }
 
     let no_key = || {
         Error::data(
-            "it has no key, so no later change would find its document; set message.key.columns",
+            "it has no key, so later changes could not be matched to its document; set message.key.columns",
         )
     };
     let key = Typed::from(&record.key)
@@ -169,15 +170,15 @@ impl Writer for VendorSink {
             )
             .define(
                 choice(STRATEGY, STRATEGIES)
-                    .doc("The origin of the _id of a document that has none."),
+                    .doc("The strategy that provides the _id for a document without one."),
             )
             .define(flag(
                 OVERWRITES,
-                "The strategy also replaces an _id that the document has.",
+                "Whether the id strategy also overwrites an existing _id.",
             ))
             .define(flag(
                 "delete.on.null.values",
-                "A tombstone deletes the document of its key.",
+                "Whether a tombstone deletes the document with its key.",
             ))
     }
 

@@ -68,7 +68,8 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         if !collection.has_stream {
             problems.push(Problem::warning(collection.not_captured()));
         } else if (source.has_pre_images || source.has_post_images) && !collection.has_images {
-            problems.push(Problem::error(format!("{} keeps no images of its changes", collection.full_name())).remedy(format!(
+            problems.push(Problem::error(format!("{} does not have change stream pre- and post-images \
+                enabled", collection.full_name())).remedy(format!(
                 "db.getSiblingDB({:?}).runCommand({{collMod: {:?}, changeStreamPreAndPostImages: {{enabled: true}}}})",
                 collection.database, collection.name
             )));

@@ -94,7 +94,8 @@ impl Reader for DebeziumSource {
         .define(
             Setting::list(EXCLUDED)
                 .default("")
-                .doc("DATABASE.COLLECTION.FIELD.FIELD, with * in the first two."),
+                .doc("Fields to exclude, as DATABASE.COLLECTION.FIELD.FIELD; the database and collection may contain \
+                    *."),
         )
         .define(
             choice("collection.drop.behavior", &["warn", "halt"])
@@ -103,7 +104,7 @@ impl Reader for DebeziumSource {
         .define(
             Setting::boolean("extended.headers.enabled")
                 .default("true")
-                .doc("Headers name the connector and its run."),
+                .doc("Whether records get headers that identify the connector and its current run."),
         )
         .define(
             Setting::password(SETTING)
@@ -112,7 +113,7 @@ impl Reader for DebeziumSource {
         )
         .define(
             Setting::string(HOSTS).optional().doc(
-                "Debezium 1's [REPLICA_SET/]HOST:PORT,HOST:PORT, without a connection string.",
+                "Hosts in Debezium 1 format, [REPLICA_SET/]HOST:PORT,HOST:PORT; used if there is no connection string.",
             ),
         )
         .formerly("topic.prefix", "mongodb.name")
@@ -177,7 +178,7 @@ fn connection_string(config: &Config) -> Result<String, Error> {
         .replace(' ', "");
     if hosts.contains(';') {
         return Err(Error::config(format!(
-            "{HOSTS} names several shards; name a mongos in {SETTING}"
+            "{HOSTS} lists several shards; specify a mongos router in {SETTING} instead"
         )));
     }
     Ok(match hosts.split_once('/') {

@@ -62,7 +62,7 @@ impl History {
         let stop = |reason: String| Err(halt(&reason).into());
         if position.deployment != self.deployment {
             return stop(format!(
-                "the offsets belong to {}, and this is {}",
+                "the stored offsets belong to MongoDB deployment {}, but the connector is connected to {}",
                 position.deployment, self.deployment
             ));
         }
@@ -90,7 +90,8 @@ impl History {
                  or the replica set was recreated"
             ),
             _ => format!(
-                "the oplog does not have the entry {stored}, so the server was restored from a backup, or is another one"
+                "the oplog does not have the entry {stored}, so the server was restored from a backup, or is a \
+                 different server"
             ),
         })
     }
@@ -159,7 +160,7 @@ fn time_of(entry: &str) -> Option<Timestamp> {
 /// Returns the error for changes that are, or would be, missing from the topics.
 pub(super) fn halt(reason: &str) -> Error {
     Error::halt(format!(
-        "{reason}. To begin again with a new copy: stop the connector, reset its offsets, and resume it. Documents that \
-         are gone by then get no delete events"
+        "{reason}. To begin again with a new snapshot: stop the connector, reset its offsets, and resume it. Documents \
+         that are gone by then get no delete events"
     ))
 }

@@ -119,18 +119,19 @@ impl Reader for Source {
                 .doc("The scope of the change stream."),
             Setting::string("capture.target")
                 .optional()
-                .doc("The database, for capture.scope=database."),
+                .doc("The database to capture when capture.scope=database."),
             choice("snapshot.mode", &["initial", "no_data", "never"])
-                .doc("initial copies the existing documents first."),
+                .doc("With initial, the existing documents are read before changes are streamed."),
             choice("capture.mode", modes)
-                .doc("With pre-images, updates and deletes have the old document."),
+                .doc("What change events contain; in the pre-image modes, updates and deletes include the previous \
+                    document."),
             choice("capture.mode.full.update.type", &["lookup", "post_image"])
                 .doc("Whether an update includes the current document or its exact post-image."),
             choice("document.format", &["struct", "json"])
-                .doc("A document is a struct, or Extended JSON text."),
+                .doc("How documents are represented: as a struct, or as Extended JSON text."),
             Setting::boolean("tombstones.on.delete")
                 .default("true")
-                .doc("A tombstone follows each delete event."),
+                .doc("Whether each delete event is followed by a tombstone."),
             choice("collection.drop.behavior", &["halt", "warn"])
                 .doc("What to do when a collection is dropped or renamed."),
         ]
@@ -282,7 +283,9 @@ impl Source {
 
     fn output(&self, (database, collection): (&str, &str)) -> Output<'_> {
         let obstacle = match self.form {
-            Form::Vendor(_) => Some("the keys of this class do not identify documents"),
+            Form::Vendor(_) => {
+                Some("the record keys of this connector class do not identify documents")
+            }
             _ => (!self.sends_tombstones).then_some(NO_TOMBSTONES),
         };
         Output {

@@ -75,11 +75,12 @@ impl Fields {
         ConfigDef::new()
             .define(
                 list("field.include.list")
-                    .doc("Patterns for DATABASE.COLLECTION.FIELD of the top level; all if empty."),
+                    .doc("Regular expressions for the top-level fields to include, as DATABASE.COLLECTION.FIELD; if \
+                        empty, all are included."),
             )
             .define(
                 list("field.exclude.list").doc(
-                    "Patterns for DATABASE.COLLECTION.FIELD.FIELD to leave out, at any depth.",
+                    "Regular expressions for the fields to exclude at any depth, as DATABASE.COLLECTION.FIELD.FIELD.",
                 ),
             )
     }

@@ -308,7 +308,7 @@ impl Task<'_> {
             ("drop", _) => format!("{name} was dropped, and its documents get no delete events"),
             ("rename", Some(to)) => {
                 format!(
-                    "{name} was renamed to {}.{}, and its documents get no events for that",
+                    "{name} was renamed to {}.{}, and no change events are sent for the rename",
                     to.0, to.1
                 )
             }
@@ -357,9 +357,10 @@ fn namespace<'e>(event: &'e RawDocument, field: &str) -> Result<(&'e str, &'e st
 /// Adds the fields of a fragment to those of its event.
 fn join(event: &mut RawDocumentBuf, fragment: &RawDocument) -> Result<(), Failure> {
     if event.as_bytes().len() + fragment.as_bytes().len() > MONGODB_EVENT_BYTES_MAX {
-        return Err(
-            Error::new("MongoDB sent an event that is larger than its documents can be").into(),
-        );
+        return Err(Error::new(
+            "MongoDB sent a change event that exceeds the maximum document size",
+        )
+        .into());
     }
     for field in fragment {
         let (name, value) = field?;

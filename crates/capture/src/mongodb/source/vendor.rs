@@ -72,22 +72,22 @@ impl Reader for VendorSource {
             )
             .define(
                 choice(PRE_IMAGE, &["", "default", "off", "whenAvailable"])
-                    .doc("Events have the old document."),
+                    .doc("Whether change events include the document as it was before the change."),
             )
             .define(flag(
                 ONLY_DOCUMENTS,
                 "false",
-                "A record has only the document.",
+                "Whether records contain only the document instead of the whole change event.",
             ))
             .define(flag(
                 TOMBSTONES,
                 "false",
-                "In that mode, a delete becomes a tombstone.",
+                "Whether a delete becomes a tombstone when publish.full.document.only is true.",
             ))
             .define(flag(
                 DOCUMENT_KEYS,
                 "true",
-                "The key is the document's, and not the event's token.",
+                "Whether the record key is the document key instead of the event's resume token.",
             ))
             .define(
                 choice("startup.mode", &["", "latest", "copy_existing"])
@@ -96,12 +96,12 @@ impl Reader for VendorSource {
             .define(flag(
                 "copy.existing",
                 "false",
-                "The same, if startup.mode is not set.",
+                "Whether the existing documents are copied first; applies only if startup.mode is not set.",
             ))
             .define(text(
                 "offset.partition.name",
                 "",
-                "The name of the offsets, unless it is made of the hosts.",
+                "The source partition name under which offsets are stored; by default it is derived from the hosts.",
             ))
     }
 

@@ -95,9 +95,9 @@ impl Catalog {
         if text.len() <= DEFINITIONS_BYTES_MAX {
             offset.insert("definitions", text);
         } else {
-            let message = "the definitions of the tables are too large to store, so each start reads them from the \
-                           server, and forgets their unfinished checks; set binlog_row_metadata=FULL, or divide the \
-                           tables among connectors";
+            let message = "the table definitions are too large to store in the offsets, so they are read from the \
+                server at each start, and pending schema checks are lost; set binlog_row_metadata=FULL, or split the \
+                tables across several connectors";
             capture.warnings.set("definitions", message);
         }
         SourceRecord::offset_only(capture.common.partition_of(Self::PART), offset)

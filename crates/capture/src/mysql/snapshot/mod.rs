@@ -249,7 +249,7 @@ impl Sender<'_> {
         let definition = shown
             .definition
             .as_ref()
-            .ok_or_else(|| Error::data("its definition is not understood"))?;
+            .ok_or_else(|| Error::data("its table definition cannot be parsed"))?;
         let table = Arc::new(database.table(name, definition).await?);
 
         // From this query on, the table cannot be altered.

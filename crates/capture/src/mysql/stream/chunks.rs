@@ -442,7 +442,9 @@ impl Stream<'_> {
         self.forget_mappings(is_corrected);
         let definition = self.current_definition(&job.table).await?;
         let definition = definition.ok_or_else(|| {
-            Error::retriable("the stream has not reached the table's last change")
+            Error::retriable(
+                "the binlog reader has not yet reached the table's latest schema change",
+            )
         })?;
         // This halts the task if a rename would publish a masked or excluded column.
         self.check_hidden(&job.table, &definition).await?;
@@ -450,7 +452,7 @@ impl Stream<'_> {
         let is_numbered = table.events.is_numbered();
         if table.key.is_empty() && !is_numbered {
             return Err(Error::data(
-                "chunks need a primary key, or a unique key without NULLs",
+                "an incremental snapshot needs a primary key, or a unique key without NULLs",
             ));
         }
 
@@ -497,7 +499,7 @@ impl Stream<'_> {
         {
             let key = table.key_text(&rows, &places, &last);
             after = Some(key.ok_or_else(|| {
-                Error::retriable("a value of its key does not fit its definition")
+                Error::retriable("a key value does not match the table's definition")
             })?);
         }
 

@@ -306,7 +306,7 @@ impl Stream<'_> {
 
         tracing::warn!(
             target: "klamm_connectors::mysql::stream::definitions",
-            "the server's definition of {} replaces the one that its statements gave",
+            "the definition of {} derived from the binlog's DDL differs from the server's; using the server's",
             dotted(name)
         );
         // The rows of a deferred table were sent with the wrong definition. Any other is corrected before its next row.
@@ -356,10 +356,10 @@ impl Stream<'_> {
             "SET PERSIST"
         };
         Error::halt(format!(
-            "the columns that {} had at {} cannot be proven: the binlog does not name them, and the table was changed or \
-             dropped since. `{set} binlog_row_metadata = FULL;` keeps that from happening again. To continue, add \
-             the table to table.exclude.list until the stream has passed its change; taking it out of the list then \
-             reads it again",
+            "the columns that {} had at {} cannot be determined: the binlog does not name them, and the table was \
+             changed or dropped since. `{set} binlog_row_metadata = FULL;` keeps that from happening again. To \
+             continue, add the table to table.exclude.list until the stream has passed its change; taking it out of \
+             the list then reads it again",
             dotted(name),
             self.log.place
         ))

@@ -128,7 +128,7 @@ impl Stream<'_> {
         let Some(changes) = changes else {
             return self.note_loss(
                 name,
-                "an ALTER TABLE that is not understood may have changed its rows without events",
+                "an ALTER TABLE that the connector cannot parse may have changed its rows without events",
             );
         };
         if !self.capture.includes(name)? {
@@ -230,7 +230,8 @@ impl Stream<'_> {
         let Some(copy) = self.catalog.swapped_in(statement, name) else {
             return self.note_loss(
                 name,
-                "a table was renamed to it, and the rows in which the two differ have no events",
+                "another table was renamed to its name, and there are no events for the rows that differ between the \
+                 two",
             );
         };
         // All gaps of one statement have one id, so the gravest comes first.
@@ -240,7 +241,8 @@ impl Stream<'_> {
         if copy.may_lack_rows {
             self.note_loss(
                 name,
-                "a tool has copied it into a table with a new constraint, and leaves out the rows that violate that",
+                "an online schema change tool copied it into a table with a new constraint, which drops the rows that \
+                 violate it",
             )?;
         }
         self.note_changed_values(
@@ -255,7 +257,7 @@ impl Stream<'_> {
         match change {
             Change::MovesRows => self.note_loss(
                 name,
-                "an ALTER TABLE may have brought or taken rows without events",
+                "an ALTER TABLE may have added or removed rows without events",
             ),
             Change::Exchanges(other) => {
                 let reason = "rows have passed between a partition and a table without events";

@@ -246,7 +246,7 @@ impl<'c> Stream<'c> {
             self.on_prepare(&event).await?;
         } else if event.kind == kind::INCIDENT {
             return Err(halt(&format!(
-                "the server has noted before {} that changes are missing from its binlog",
+                "the server logged an incident event before {}: changes are missing from its binlog",
                 self.log.place
             )));
         } else if rows::is_about_rows(event.kind) {

@@ -77,7 +77,7 @@ impl Stream<'_> {
 
         if !has_seen {
             return Err(Error::retriable(
-                "the server has not yet committed what it has logged",
+                "the server has not yet committed all transactions in its binlog",
             ));
         }
         Ok(Range {
@@ -133,7 +133,7 @@ async fn wait_for_writers(
     while !unsettled.is_empty() {
         if Instant::now() >= deadline {
             return Err(Error::retriable(
-                "an open transaction has changed rows of its next chunk",
+                "an open transaction has changed rows in the next snapshot chunk",
             ));
         }
         tokio::time::sleep(WRITERS_PAUSE).await;
@@ -173,7 +173,7 @@ async fn hashes(
     let hashes: Option<Hashes> = found.into_iter().collect();
     hashes.ok_or_else(|| {
         Error::retriable(
-            "its query lacks a column, or a value of its key does not fit its definition",
+            "the snapshot query omits a column, or a key value does not match the table's definition",
         )
     })
 }

@@ -24,9 +24,9 @@ struct Choice {
 
 impl Booleans {
     pub(crate) fn setting() -> Setting {
-        Setting::list(SETTING)
-            .default("")
-            .doc(format!("Aliases whose ALIAS.type is Debezium's {CLASS}."))
+        Setting::list(SETTING).default("").doc(format!(
+            "Aliases of custom converters; each ALIAS.type must be Debezium's {CLASS}."
+        ))
     }
 
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
@@ -68,8 +68,8 @@ impl Choice {
             || class.trim().rsplit('.').next() != Some(CLASS)
         {
             return Err(Error::config(format!(
-                "{alias}.type names {class:.200}, and Klamm has only Debezium's {CLASS}; run the connector in Kafka's own \
-                 worker if you need that class"
+                "{alias}.type is {class:.200}, but Klamm supports only Debezium's {CLASS}; run the connector in \
+                 Kafka's own worker if you need that class"
             )));
         }
 

@@ -223,7 +223,7 @@ impl Converter {
         if is_adjusted {
             return Err(ConversionError::Changed(
                 value,
-                "has a year below 100, and got a century; set enable.time.adjuster=false",
+                "has a year below 100, which was converted to a four-digit year; set enable.time.adjuster=false",
             ));
         }
         Ok(value)

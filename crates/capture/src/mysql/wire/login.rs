@@ -64,7 +64,7 @@ impl Server {
         let password = |name| {
             Setting::password(format!("database.ssl.{name}.password"))
                 .optional()
-                .doc("Its password.")
+                .doc("The password of the key store or trust store.")
         };
         ConfigDef::new()
             .define(
@@ -75,7 +75,7 @@ impl Server {
             .define(
                 Setting::int("database.port")
                     .default("3306")
-                    .doc("Its port."),
+                    .doc("The database server's port."),
             )
             .define(
                 Setting::string("database.user")
@@ -96,7 +96,10 @@ impl Server {
                 "Trusted CA certificates, as JKS, PKCS#12 or PEM.",
             ))
             .define(password("truststore"))
-            .define(store("keystore", "The client's key and certificate."))
+            .define(store(
+                "keystore",
+                "Key store with the client's private key and certificate.",
+            ))
             .define(password("keystore"))
     }
 
@@ -279,7 +282,8 @@ impl Server {
             b"sha256_password" => vec![1],
             _ => {
                 return Err(Error::new(format!(
-                    "the user logs in with {:.40}; give it caching_sha2_password or mysql_native_password",
+                    "the user's authentication plugin {:.40} is not supported; use caching_sha2_password or \
+                     mysql_native_password",
                     text(plugin)
                 )));
             }

@@ -392,7 +392,7 @@ pub(super) fn warn_of_unpublished(
     }
 
     let advice = if publication.is_managed {
-        "each is added once it is eligible"
+        "each table is added automatically once it is eligible"
     } else {
         "a partitioned one needs publish_via_partition_root"
     };

@@ -165,8 +165,8 @@ async fn defect(
     );
     let key = connection.query(&query).await?.pop();
     if key.as_ref().is_some_and(|key| key.text(1) == "t") {
-        let message = "has a generated column in its key, which the stream lacks, so different rows would get one key; \
-                       give it another key";
+        let message = "has a generated column in its key, which logical replication omits, so different rows would get \
+            one key; give it another key";
         return Ok(Some(fatal(message.to_owned(), None)));
     }
 
@@ -240,8 +240,8 @@ async fn harm(
     Ok(connection.query(&query).await?.iter().find_map(|row| {
         let part = row.text(0);
         let message = match row.text(1) {
-            "root" => "is partitioned, and its changes come under the names of its partitions; include those, or set \
-                       publish.via.partition.root=true before the publication is made"
+            "root" => "is partitioned, and its changes are published under the names of its partitions; include those, \
+                or set publish.via.partition.root=true before the publication is created"
                 .to_owned(),
             "parent" => format!(
                 "has no primary key, and partitions inherit no other replica identity, {REFUSED}; add a key that is not \

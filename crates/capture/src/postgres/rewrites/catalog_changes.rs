@@ -70,7 +70,10 @@ impl CatalogChange<'_> {
         is_captured: impl Fn(&str) -> bool,
     ) -> Option<String> {
         if self.unseen.iter().any(|(table, _)| *table == id) {
-            return Some("a partition was written before the copy had seen it".to_owned());
+            return Some(
+                "a table partition was written to before the database copy had discovered it"
+                    .to_owned(),
+            );
         }
         let old = self.old.tables.get(&id)?;
         let new = self.new.tables.get(&id)?;
@@ -84,7 +87,7 @@ impl CatalogChange<'_> {
             is_changed && !column.is_generated && is_captured(&column.name)
         })?;
         Some(format!(
-            "its column {} may have got other values",
+            "the values of its column {} may have changed",
             column.name
         ))
     }

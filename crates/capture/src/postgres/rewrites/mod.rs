@@ -325,7 +325,9 @@ impl Rewrites {
         };
 
         let known = unpack(text).ok_or_else(|| {
-            Error::halt("the stored state of rewrites is malformed; remove that offset")
+            Error::halt(
+                "the connector offset that tracks table rewrites is malformed; remove that offset",
+            )
         })?;
         Ok(Self {
             known,
@@ -459,8 +461,8 @@ impl Rewrites {
 
         let text = Some(pack(&self.known)).filter(|text| text.len() <= DEFINITIONS_BYTES_MAX);
         if text.is_none() {
-            let message = "the columns of the tables are too many to store, so an ALTER TABLE that changes values goes \
-                           unnoticed while the task is stopped; divide the tables among connectors";
+            let message = "the tables have too many columns to track in the offsets, so an ALTER TABLE that changes \
+                values goes unnoticed while the task is stopped; split the tables across several connectors";
             capture.warnings.set(PART, message);
         }
         Some(SourceRecord::offset_only(
@@ -575,8 +577,8 @@ impl Difference {
         coverage.note_renames(&dotted, &place, &self.renamed);
         if self.changed.is_empty() && !self.rewritten.is_empty() {
             let message = format!(
-                "{dotted} was rewritten while the definition of {} changed; if that gave existing rows other values, as \
-                 USING may, request a snapshot of it",
+                "{dotted} was rewritten while the definition of {} changed; if that changed existing values, for \
+                 example through a USING clause, request a snapshot of it",
                 self.rewritten.join(", ")
             );
             capture

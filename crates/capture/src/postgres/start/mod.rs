@@ -74,7 +74,7 @@ async fn decide(
     if offset.as_ref().is_some_and(is_malformed) {
         return Err(capture.halt("the stored offset is malformed"));
     }
-    let malformed = || capture.halt("the stored identity is malformed");
+    let malformed = || capture.halt("the database identity stored in the offsets is malformed");
     let stored = context.offset(&common.partition_of(Identity::PART)).await?;
     let mut stored = stored
         .map(|identity| Identity::from_offset(&identity).ok_or_else(malformed))
@@ -208,8 +208,8 @@ async fn decide(
     let slot_lsn = begin(capture, steps, slot, version).await?;
     let resume = resume.unwrap_or_default();
     if stored.is_none() && resume.debezium_lsn.is_some_and(|lsn| slot_lsn > lsn) {
-        let message = "the slot is ahead of Debezium's offset; that is harmless if the captured tables were quiet, and \
-                       means missing changes if the slot was recreated";
+        let message = "the slot is ahead of Debezium's offset; that is harmless if the captured tables had no changes, \
+            and means missing changes if the slot was recreated";
         capture.warnings.set("slot", message);
     }
 
@@ -271,8 +271,8 @@ fn check_leftovers(
             identity::invalid_slot(&capture.slot)
         ))),
         Some(_) if publication.id.is_none() => Err(Error::new(format!(
-            "the replication slot {} exists and the publication {} does not, though it must be created first; check \
-             slot.name and publication.name, or drop the slot",
+            "the replication slot {} exists and the publication {} does not, but the publication must be created \
+             before the slot; check slot.name and publication.name, or drop the slot",
             capture.slot, capture.publication
         ))),
         _ => Ok(()),

@@ -48,8 +48,8 @@ pub(crate) async fn warn(
         return Ok(());
     }
     let message = format!(
-        "events lack generated columns, so a copy has no value or an outdated one in them; compute them in the \
-         copy, and name them in column.exclude.list: {}",
+        "change events omit generated columns, so they are empty or stale downstream; compute them downstream, and add \
+         them to column.exclude.list: {}",
         missing.join(", ")
     );
     capture.warnings.set(SUBJECT, &message);

@@ -23,8 +23,8 @@ pub(crate) async fn run(
     let parents = parents(connection, publication).await?;
     notes.extend(listed(parents.iter()).map(|names| {
         format!(
-            "tables that inherit from these are copied as separate tables, so in the target these have only their \
-             own rows: {names}"
+            "child tables are copied as separate tables, so in the target these parent tables have only their own \
+             rows: {names}"
         )
     }));
     notes.extend(

@@ -459,7 +459,7 @@ impl<'c> TableScan<'c> {
             .is_some_and(|filter| filter.contains(';'))
         {
             return Err(Error::new(
-                "its filter has a semicolon; send the signal stop-snapshot",
+                "its snapshot filter contains a semicolon, which is not allowed; send a stop-snapshot signal",
             ));
         }
 

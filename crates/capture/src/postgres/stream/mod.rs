@@ -257,8 +257,8 @@ impl<'c> Stream<'c> {
 
     fn diverged(&self) -> Error {
         self.capture.halt(
-            "PostgreSQL's log lacks the last transaction that was delivered, as after a restore or a failover to a \
-             standby that was behind",
+            "PostgreSQL's log lacks the last transaction that was delivered, which can happen after a restore or a \
+             failover to a standby that was behind",
         )
     }
 }

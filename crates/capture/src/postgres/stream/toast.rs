@@ -62,7 +62,7 @@ pub(crate) async fn look_up(
         let (_schema, table) = &relation.name;
         tracing::warn!(
             target: "klamm_connectors::postgres::toast",
-            "an update of {} carries placeholders for large values",
+            "an update event of {} contains placeholders instead of unchanged TOAST values",
             table
         );
     }

@@ -69,7 +69,7 @@ impl Server {
             .define(
                 Setting::int("database.port")
                     .default("5432")
-                    .doc("Its port."),
+                    .doc("The database server's port."),
             )
             .define(Setting::string("database.user").doc("A role with the REPLICATION attribute."))
             .define(

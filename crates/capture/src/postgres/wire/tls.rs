@@ -32,8 +32,8 @@ impl Tls {
         let mode = Setting::string("database.sslmode").optional().one_of(MODES);
         ConfigDef::new()
             .define(mode.doc(
-                "Unless set: prefer under Debezium's name; otherwise disable for localhost and \
-                verify-full for other hosts.",
+                "The TLS mode. Under Debezium's class name the default is prefer; otherwise it is disable for \
+                 localhost and verify-full for other hosts.",
             ))
             .define(file(
                 "database.sslrootcert",
@@ -50,7 +50,7 @@ impl Tls {
             .define(
                 Setting::password("database.sslpassword")
                     .optional()
-                    .doc("The password of that key."),
+                    .doc("The password of the client key in database.sslkey."),
             )
     }
 

@@ -246,7 +246,7 @@ impl Accept {
         let verdict = if lines.is_empty() {
             "The backup has no unaccepted gaps."
         } else {
-            "Accepted. The status changes with the backup's next restore point."
+            "Accepted. The backup's status is updated with the backup's next restore point."
         };
         lines.push(verdict.to_owned());
         Ok(lines)

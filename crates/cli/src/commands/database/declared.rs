@@ -38,13 +38,13 @@ pub(crate) async fn export_copies(
             // No definition makes these settings. The worker sends `HIDDEN` for a value that this user may not see.
             let mut urls = copy.source_url().into_iter().chain(copy.target_urls());
             let reason = if urls.any(|url| url == HIDDEN) {
-                "its URLs are hidden without ALTER_CONFIGS on its connectors by name or prefix"
+                "viewing its URLs requires ALTER_CONFIGS on its connectors, granted by name or prefix"
             } else {
                 "its connectors were changed manually"
             };
             others
                 .unread
-                .push(format!("copy {name} is left out, since {reason}"));
+                .push(format!("database copy {name} is left out, since {reason}"));
             continue;
         };
 
@@ -53,9 +53,9 @@ pub(crate) async fn export_copies(
             .flat_map(|(_, connector)| &connector.settings);
         // `is_hidden` also holds for a URL with only a user or parameters in it, which is no sign of a password.
         if settings.any(|(setting, value)| is_hidden(setting, value) && !value.contains("://")) {
-            others
-                .unread
-                .push(format!("the passwords of copy {name} are left out"));
+            others.unread.push(format!(
+                "the passwords of database copy {name} are left out"
+            ));
         }
         if let Some(topics) = &mut others.topics {
             topics.retain(|topic, _| !topic.starts_with(&copy.topic_prefix()));

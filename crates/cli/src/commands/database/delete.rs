@@ -54,7 +54,7 @@ impl Delete {
         let topics = counted(topics.len() as u64, "topic");
         self.caution.confirm(|| {
             format!(
-                "Copy {} and its {topics} will be deleted. The targets keep their tables.",
+                "Database copy {} and its {topics} will be deleted. The tables in the target databases are kept.",
                 self.name
             )
         })?;

@@ -199,7 +199,7 @@ pub(super) async fn release(api: &Api, copy: &DatabaseCopy) -> Result<(), Failur
     wait_for(
         api,
         copy,
-        "has not dropped its slot",
+        "has not dropped its replication slot",
         Connector::is_released,
     )
     .await

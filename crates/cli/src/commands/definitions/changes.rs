@@ -103,7 +103,7 @@ impl Changes {
     /// Makes each change that can destroy records an obstacle.
     pub(super) fn protect_records(&mut self, remedy: &str) {
         let refusals = self.plan.destructive.iter().map(|consequence| {
-            format!("{consequence}, and records are protected; if that is intended, {remedy}")
+            format!("{consequence}, but protect-records forbids destroying records; if that is intended, {remedy}")
         });
         self.plan.obstacles.extend(refusals);
     }

@@ -231,7 +231,7 @@ impl Dev {
         for warning in &loaded.warnings {
             tracing::warn!(target: "klamm::dev", "{warning}");
         }
-        container::warn_of_unread_variables("klamm dev takes settings with --set");
+        container::warn_of_unread_variables("use --set to pass settings to klamm dev");
         Ok(loaded)
     }
 

@@ -278,7 +278,7 @@ impl Remote<'_> {
             keep_unlisted(&mut unlisted, now.log(id));
             for segment_folder in &unlisted {
                 report.line(format!(
-                    "  not listed by the cluster: {segment_folder:?} in {folder}"
+                    "  not listed in the remote log metadata: {segment_folder:?} in {folder}"
                 ))?;
             }
         }

@@ -39,7 +39,10 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
             )
         }
         Error::NotCatchingUp(problems) => {
-            format!("the copies are not catching up:{}", listed(problems))
+            format!(
+                "the mirrored topics are not catching up:{}",
+                listed(problems)
+            )
         }
         Error::NothingCopied => format!("{error}; run `klamm migrate --execute` first"),
         Error::ActiveGroups(groups) => format!(
@@ -47,7 +50,7 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
             listed(groups)
         ),
         Error::RepeatedRecords(_) => format!(
-            "{error}; stop the producers and let these groups finish all their records, or add --allow-duplicates"
+            "{error}; stop the producers and let these groups process all their records, or add --allow-duplicates"
         ),
         Error::TopicsLeftBehind(_) => format!(
             "{error}; a migration does not copy such topics. Add --allow-data-loss to switch without them, and copy \
@@ -79,7 +82,7 @@ pub(super) fn show_notice(notice: Notice<'_>) {
             format!("in the new cluster: {}", printable(&change.to_string()))
         }
         Notice::CopyingAgain(topics) => format!(
-            "these topics are copied again, because their copies have missed deletions:{}",
+            "these topics are copied again, because their mirrors have missed deletions:{}",
             listed(topics)
         ),
         Notice::DefinitionsBehind(error) => error.to_string(),

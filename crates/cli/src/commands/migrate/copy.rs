@@ -44,7 +44,7 @@ impl Migrate {
         if !irreversible.is_empty() {
             self.consent.confirm(|| {
                 format!(
-                    "In the new cluster, this cannot be undone:{}",
+                    "These changes to the new cluster cannot be undone:{}",
                     listed(irreversible)
                 )
             })?;

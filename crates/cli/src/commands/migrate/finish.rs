@@ -108,7 +108,7 @@ impl Finish {
 
         // This promotes the new cluster. It fails without doing so if the sides differ.
         compared.finish().await.map_err(failure)?;
-        note("the new cluster takes the writes; start the clients with its address");
+        note("the new cluster now accepts writes; start the clients with its address");
         Ok(())
     }
 }
@@ -119,7 +119,10 @@ fn consequence(outlook: &Outlook) -> String {
     let locked = if users.is_empty() {
         String::new()
     } else {
-        format!(" These users cannot log in there yet:{}", listed(users))
+        format!(
+            " These users cannot authenticate to the new cluster yet:{}",
+            listed(users)
+        )
     };
     format!(
         "The old cluster will stop accepting writes to {topics}, and the new one will accept them \
@@ -166,7 +169,7 @@ impl Compare {
         output.line(self.summary(verdict))?;
         if records.cleaned_batches > 0 {
             output.line(format!(
-                "Batches that one side has compacted or expired before the other: {}.",
+                "Batches that only one of the clusters has compacted or deleted so far: {}.",
                 records.cleaned_batches
             ))?;
         }
@@ -188,7 +191,7 @@ impl Compare {
             }
         }
         if verdict.differences.is_empty() {
-            output.line("The new cluster has all of it.")?;
+            output.line("The new cluster has all the compared data.")?;
         }
         Ok(())
     }

@@ -73,7 +73,7 @@ impl Drill {
                 counted(problems as u64, "problem")
             ))),
             Some(max) if lost.is_none_or(|lost| lost > max) => Err(Failure::new(format!(
-                "more than --max-lost {max} could be lost"
+                "a failover now could lose more than --max-lost {max}"
             ))),
             _ => Ok(()),
         }

@@ -141,7 +141,7 @@ impl Promote {
                 "cluster {target} is already promoted; to fail back, specify the other one with --clusters"
             ))),
             (true, false) => Err(Failure::new(format!(
-                "cluster {target} has no copies to promote; `klamm mirror --exact` creates them"
+                "cluster {target} has no mirrored topics to promote; `klamm mirror --exact` creates them"
             ))),
         }
     }
@@ -181,7 +181,8 @@ impl Promote {
         let advice = if self.force {
             "run the command again to continue"
         } else {
-            "try again, or add --force to accept the loss that `klamm mirror drill` shows; --cancel lifts any fence"
+            "try again, or add --force to accept the loss that `klamm mirror drill` shows; --cancel lets a fenced \
+             source accept writes again"
         };
         promoted.map_err(|error| {
             Failure::new(format!(
@@ -224,8 +225,8 @@ async fn check_repeats(mirror: &Mirror) -> Result<(), Failure> {
 
     let groups = report.unavoidable_repeats.iter();
     Err(Failure::new(format!(
-        "{} is not promoted, because these share groups would receive finished records again; stop the producers and \
-         let the groups finish all their records, or add --allow-duplicates:{}",
+        "{} is not promoted, because these share groups would receive acknowledged records again; stop the producers \
+         and let the groups process all their records, or add --allow-duplicates:{}",
         mirror.flow(),
         listed(groups.map(|(group, count)| format!("{group}: up to {count}")))
     )))

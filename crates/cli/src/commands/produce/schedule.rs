@@ -103,8 +103,8 @@ impl ScheduleArgs {
             route(usual.name(), topic)
         } else {
             Err(Failure::new(format!(
-                "{topic} has no inbox, or you are not allowed to see it; create one with --create or \
-                 klamm schedule create {topic}"
+                "{topic} has no inbox topic for delayed records, or you are not allowed to see it; create one with \
+                 --create or klamm schedule create {topic}"
             )))
         }
     }

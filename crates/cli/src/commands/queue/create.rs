@@ -88,7 +88,7 @@ impl Create {
         if self.inbox {
             let inbox = new.queue.inbox();
             output.line(format!(
-                "Delayed jobs go to {}. To deliver them, run:",
+                "Send delayed jobs to the topic {}. To deliver them, run:",
                 inbox.name()
             ))?;
             output.line(format!("  {}", command_for("run", name, &inbox)))?;

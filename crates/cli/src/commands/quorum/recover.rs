@@ -84,7 +84,7 @@ impl Recover {
 
         output.flush()?;
         self.consent.confirm(|| {
-            "Metadata changes that are missing from the chosen copy will be lost.".to_owned()
+            "Metadata changes that are missing from the chosen copy of the metadata log will be lost.".to_owned()
         })?;
         let done = process::recover_quorum(&node, &self.from, /* execute */ true)?;
         if let Some(kept) = &done.kept {
@@ -141,7 +141,7 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
 
     if plan.joined_offsets > 0 {
         lines.push(format!(
-            "From offset {} on, the chosen copy is continued with the intact parts of damaged copies.",
+            "From offset {} on, the chosen metadata log is extended with the intact parts of damaged copies.",
             chosen.end_offset - plan.joined_offsets
         ));
     }
@@ -152,25 +152,25 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
     ));
     if !plan.removed_voters.is_empty() {
         lines.push(format!(
-            "It becomes the only voter; removed voters: {}.",
+            "This controller becomes the only voter; removed voters: {}.",
             listed(&plan.removed_voters)
         ));
     }
     if chosen.node_id.is_none() {
         lines.push(
-            "The chosen copy has no meta.properties, so make sure that it is this cluster's."
+            "The chosen copy of the metadata log has no meta.properties, so make sure that it belongs to this cluster."
                 .to_owned(),
         );
     }
     if plan.gives_up_own {
         lines.push(format!(
-            "Lost: the records of controller {node_id} itself, which diverge from the chosen copy."
+            "Lost: the metadata records of controller {node_id} itself, which diverge from the chosen copy."
         ));
     }
     // This is set if some copy once reached beyond the end of the chosen one.
     if let Some(former_end_offset) = plan.former_end_offset {
         lines.push(format!(
-            "Lost: the offsets {} to {}, which were written and are in no usable copy.",
+            "Lost: the metadata log offsets {} to {}, which were written but are not in any usable copy.",
             chosen.end_offset,
             former_end_offset - 1
         ));
@@ -185,7 +185,7 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
     ));
     if !plan.unseen_nodes.is_empty() {
         lines.push(format!(
-            "Nodes whose copies were not compared, and may have newer metadata: {}.",
+            "Nodes whose metadata logs were not compared, and may have newer metadata: {}.",
             listed(&plan.unseen_nodes)
         ));
     }

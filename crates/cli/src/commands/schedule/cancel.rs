@@ -97,7 +97,7 @@ impl Cancel {
                 format_time(record.due_ms)
             )),
             None if listing.has_more => end_dry_run(
-                "The record will be cancelled, if it is among the records that are due later.",
+                "The record was not found among the next records due. It will be cancelled if it is due later.",
             ),
             None => Err(Failure::new(NOT_PENDING)),
         }

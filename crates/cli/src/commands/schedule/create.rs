@@ -87,7 +87,7 @@ impl Create {
             output.line(format!("  {acl}"))?;
         }
         output.line(format!(
-            "Anyone who can write to the inbox or its changelogs can write to {}.",
+            "Anyone who can write to the inbox topic or its changelog topics can write to {}.",
             new.target
         ))?;
         output.flush()

@@ -64,7 +64,9 @@ impl Describe {
         match &described[..] {
             [schedule] if self.json && named.is_some() => output.json(&as_json(schedule))?,
             all if self.json => output.json(&all.iter().map(as_json).collect())?,
-            [] => note("there is no inbox; create one with klamm schedule create TOPIC"),
+            [] => note(
+                "there is no inbox topic for delayed records; create one with klamm schedule create TOPIC",
+            ),
             all => output.bytes(
                 all.iter()
                     .map(|schedule| as_text(schedule, now_ms()))
@@ -128,7 +130,7 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
     ];
 
     if schedule.missed_cancellations > 0 {
-        let why = "arrived too late, or in a different partition from their record";
+        let why = "arrived too late, or in a different partition from the record to cancel";
         lines.push((
             "Missed",
             format!("{} cancellations {why}", schedule.missed_cancellations),

@@ -81,7 +81,7 @@ impl List {
         output.flush()?;
 
         if listing.has_more {
-            note("later records are not shown; --max-count shows more");
+            note("records that are due later are not shown; --max-count shows more");
         }
 
         // A failure is ignored here, so that the listing also works for a user who may not see the

@@ -83,7 +83,7 @@ impl Reset {
         let changelogs = application.changelogs();
         for topic in changelogs {
             output.line(format!(
-                "keep topic {topic}; a version without that store will abandon its state"
+                "keep topic {topic}; an application version without that store will abandon its state"
             ))?;
         }
         output.flush()?;

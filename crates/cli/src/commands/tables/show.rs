@@ -125,7 +125,7 @@ fn metrics(tables: &[Table]) -> String {
 
     gauge(
         "up",
-        "1 if the connector runs without an error.",
+        "1 if the table's connector is running without errors.",
         &|table| Some(f64::from(u8::from(is_up(table)))),
     );
     gauge("warnings", "Warnings, such as skipped records.", &|table| {
@@ -137,22 +137,24 @@ fn metrics(tables: &[Table]) -> String {
     gauge("files", "Data and delete files.", &|table| {
         count(table.files)
     });
-    gauge("bytes", "The size of these files.", &|table| {
-        count(table.bytes)
-    });
+    gauge(
+        "bytes",
+        "Total size of the table's data and delete files.",
+        &|table| count(table.bytes),
+    );
     gauge(
         "lag",
-        "Offsets that the table does not have yet.",
+        "Lag: the number of offsets not yet written to the table.",
         &|table| count(table.lag),
     );
     gauge(
         "delay_seconds",
-        "The age of the oldest record that waits.",
+        "Age of the oldest record not yet written to the table.",
         &|table| seconds(table.delay_ms(now_ms)),
     );
     gauge(
         "last_commit_seconds",
-        "The time of the last commit.",
+        "Time of the table's last commit.",
         &|table| seconds(table.commit_ms),
     );
     page.into_string()

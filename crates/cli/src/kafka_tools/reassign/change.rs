@@ -233,7 +233,7 @@ async fn clear_rates(admin: &Admin, mut brokers: BTreeSet<i32>) -> Result<(), Fa
         let id = node.broker.id;
         if node.is_fenced {
             note(&format!(
-                "broker {id} is down, and keeps any rate that it has; repeat this when it is back"
+                "broker {id} is down, so its throttle cannot be removed; repeat this command when it is back"
             ));
         } else {
             brokers.insert(id);

@@ -124,8 +124,13 @@ impl Sweeper {
             .context("it is not valid JSON")
         };
 
-        let warn =
-            |error: &Error| tracing::warn!("the end of {} is not marked: {error}", order.topic);
+        let warn = |error: &Error| {
+            tracing::warn!(
+                "cannot record the end offsets of {} before the snapshot: \
+                {error}",
+                order.topic
+            )
+        };
         let mark = marking.await.inspect_err(warn).ok()?;
         Some((
             mark_partition(order, beside),
@@ -164,7 +169,7 @@ impl Sweeper {
             return false;
         };
         let message = format!(
-            "the stream waits while {} is searched for deleted rows",
+            "change streaming is paused while {} is searched for deleted rows",
             order.topic
         );
         // A copy sweeps as a matter of course, and its table's state shows that.
@@ -201,7 +206,11 @@ impl Sweeper {
         pipeline.scope.require(topic)?;
 
         if order.is_comparison() {
-            let unknown = || Error::new(format!("the comparison of {topic} was not started"));
+            let unknown = || {
+                Error::new(format!(
+                    "the comparison of {topic} with its source table was not started"
+                ))
+            };
             let (places, next_slot) = comparison.as_ref().ok_or_else(unknown)?.stale().await?;
             let round = Round {
                 rest: next_slot.map(Rest::Slots),
@@ -222,7 +231,7 @@ impl Sweeper {
             .filter(|mark| mark.id == order.id);
         let mark = mark.ok_or_else(|| {
             Error::new(format!(
-                "the end of {topic} before the snapshot is not known"
+                "the end offsets that {topic} had before the snapshot are not known"
             ))
         })?;
 
@@ -249,7 +258,7 @@ impl Sweeper {
             let marked = if is_whole { marked.max(start) } else { marked };
             if !(start..=end).contains(&marked) {
                 return Err(Error::new(format!(
-                    "{topic}-{partition} has lost records of the snapshot"
+                    "{topic}-{partition} has lost records that the snapshot wrote"
                 )));
             }
             before.insert(partition, start..marked);
@@ -315,7 +324,7 @@ impl Sweeper {
             Ok(batch) => {
                 let written =
                     deletes::write(producer, has_transactions, &sweep.order.topic, &batch).await;
-                written.context("Failed to write the deletes of lost rows")?;
+                written.context("Failed to write delete events for rows that no longer exist")?;
                 sweep.deleted += batch.len();
             }
             Err(error) => {
@@ -357,12 +366,14 @@ impl Sweeper {
             _ => {}
         }
 
-        tracing::info!("{topic} got deletes for {deleted} rows that its snapshot did not have");
+        tracing::info!(
+            "wrote delete events to {topic} for {deleted} rows that were not in the snapshot"
+        );
         let mut problems = Vec::new();
         if *spared > 0 {
             problems.push(format!(
-                "{spared} of the keys in {topic} were not deleted, since they have different fields than the \
-                 current key, differ from one only in case, or belong to no event of this table"
+                "{spared} of the keys in {topic} were not deleted, since they have different fields than the table's \
+                 current key, differ from an existing key only in case, or do not belong to this table's events"
             ));
         }
         if *vanished > 0 {

@@ -129,7 +129,7 @@ impl Reading {
             // The consumer reads only committed records, so an open transaction keeps it from reaching the end.
             if Instant::now() > deadline {
                 return Err(Error::new(format!(
-                    "{waiting} has no leader, or an open transaction"
+                    "cannot read {waiting} to its end: it has no leader, or has an open transaction"
                 )));
             }
 

@@ -498,11 +498,11 @@ async fn settings_need_the_rights_that_they_use() {
         ),
         (
             sink(json!({ "topics": "shop.pay.cards\u{1}" })),
-            "cannot be a topic",
+            "contains an invalid topic name",
         ),
         (
             sink(json!({ "topics": variable("shop/db") })),
-            "a variable can change",
+            "a config provider variable can change",
         ),
         (
             sink(json!({ "topics": "", "topics.regex": "shop\\..*" })),
@@ -624,7 +624,7 @@ async fn settings_need_the_rights_that_they_use() {
     assert!(
         answer
             .to_string()
-            .contains("can reach the worker's machine"),
+            .contains("can access the machine that the worker runs on"),
         "{answer}"
     );
 }

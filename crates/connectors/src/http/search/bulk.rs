@@ -301,8 +301,8 @@ impl Bulk {
         if status == 409 && action.version.is_some() {
             if self.has_offset_versions && stored >= Some(TIME_VERSION_MIN) {
                 return Err(Error::halt(format!(
-                    "the documents of {} have times as their versions, as opensearch-sink writes them, so no record \
-                     would change them; use that class, or write to a new index",
+                    "the documents of {} use timestamps as versions, as written by opensearch-sink, so no record could \
+                     update them; use that connector class, or write to a new index",
                     action.index
                 )));
             }

@@ -88,7 +88,8 @@ impl Conflicts {
         } else {
             context.warnings().set(
                 "repeats",
-                "records whose documents have higher versions were not written; the task checks that they are repeats",
+                "records whose documents have higher versions were not written; the task is checking whether they are \
+                 duplicates",
             )
         }
         Ok(())
@@ -128,9 +129,9 @@ impl Conflicts {
         conflict: &Conflict,
     ) -> Result<(), Error> {
         let message = format!(
-            "{}, which is not the offset of a later record for it. Either the topic was recreated, or the key is in \
-             several \
-             partitions or topics. Write to a new index, or use write.method=upsert or opensearch-sink, and reset the offsets",
+            "{}, which is not the offset of a later record for that document. Either the topic was recreated, or the \
+             key is in several partitions or topics. Write to a new index, or use write.method=upsert or \
+             opensearch-sink, and reset the offsets",
             conflict.describe(place)
         );
         if self.halts {
@@ -148,7 +149,7 @@ impl Conflicts {
 /// Warns of a record that may be lost.
 fn doubt(context: &SinkTaskContext, place: &(TopicPartition, i64), conflict: &Conflict) {
     let message = format!(
-        "{}, and no later record shows that it was a repeat",
+        "{}, and no later record shows that it was a duplicate",
         conflict.describe(place)
     );
     context
@@ -199,7 +200,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_later_record_for_the_document_explains_a_conflict() {
-        assert!(after(1, "b").await.unwrap()[0].contains("checks that they are repeats"));
+        assert!(after(1, "b").await.unwrap()[0].contains("checking whether they are duplicates"));
         assert!(after(2, "a").await.unwrap().is_empty());
         assert!(after(2, "b").await.unwrap_err().is_halt());
         assert!(after(3, "b").await.unwrap()[0].contains("no later record shows"));

@@ -81,20 +81,22 @@ impl Writer for ElasticsearchSink {
                     .optional()
                     .doc("PEM file of additional trusted CA certificates."),
             )
-            .define(switch("key.ignore", "Ids are topic+partition+offset."))
+            .define(switch("key.ignore", "Whether document ids are topic+partition+offset instead of the record key."))
             .define(list(
                 "topic.key.ignore",
-                "The same, but only for these topics.",
+                "Topics whose document ids are topic+partition+offset instead of the record key.",
             ))
-            .define(switch("schema.ignore", "Leaves mappings to the server."))
+            .define(switch("schema.ignore", "Whether the server infers index mappings, instead of the connector \
+                deriving them from record schemas."))
             .define(list(
                 "topic.schema.ignore",
-                "The same, but only for these topics.",
+                "Topics for which the server infers index mappings, instead of the connector deriving them from record \
+                 schemas.",
             ))
             .define(choice(
                 "write.method",
                 &["insert", "upsert"],
-                "A record replaces its document, or is merged into it.",
+                "Whether a record replaces its document (insert) or is merged into it (upsert).",
             ))
             .define(choice(
                 "behavior.on.null.values",
@@ -123,7 +125,7 @@ impl Writer for ElasticsearchSink {
             .define(choice(
                 "external.resource.usage",
                 &["disabled", "index", "alias_index"],
-                "Whether the next setting names the indexes.",
+                "Whether topic.to.external.resource.mapping determines the index of each topic.",
             ))
             .define(list(
                 "topic.to.external.resource.mapping",
@@ -131,7 +133,7 @@ impl Writer for ElasticsearchSink {
             ))
             .define(list(
                 EXCEPTIONS,
-                "TOPIC:INDEX pairs for only some topics, as in older releases.",
+                "TOPIC:INDEX pairs that override the index of some topics, as in older releases.",
             ))
             .define(
                 Setting::int("batch.size")

@@ -63,7 +63,7 @@ impl Mappings {
             Err(error) if error.is_retriable() => return Err(error),
             Err(error) => warnings.set(
                 &format!("mapping {index}"),
-                &format!("the server infers the types in {index}: {error}"),
+                &format!("cannot set the mapping of {index}, so the server infers the field types: {error}"),
             ),
             Ok(()) => {}
         }

@@ -41,12 +41,13 @@ impl Writer for SearchSink {
             .define(
                 Setting::boolean("key.ignore")
                     .default("false")
-                    .doc("Ids are topic+partition+offset even if there is a key."),
+                    .doc("Whether document ids are topic+partition+offset even if the record has a key."),
             )
             .define(
                 Setting::boolean("schema.ignore")
                     .default("false")
-                    .doc("Leaves the mapping of a new index to the server."),
+                    .doc("Whether the server infers the mapping of a new index, instead of the connector deriving it \
+                        from record schemas."),
             )
             .define(Merges::setting())
     }

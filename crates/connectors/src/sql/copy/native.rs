@@ -57,8 +57,8 @@ pub(super) async fn column_type(
         warnings.clear(&subject);
     } else {
         let message = format!(
-            "the target lacks the type {scalar}, so its columns are text; to change that, create the type or its \
-             extension, and resync their tables with --rebuild"
+            "the target lacks the type {scalar}, so columns of that type are created as text; to change that, create \
+             the type or its extension, and resync their tables with --rebuild"
         );
         warnings.set(&subject, &message);
     }

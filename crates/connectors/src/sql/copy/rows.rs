@@ -219,7 +219,10 @@ impl RowWriter {
             .await?;
 
         if self.refusals.keys.is_empty() {
-            tracing::warn!("the table of {} lacks a row: {reason}", state.topic);
+            tracing::warn!(
+                "a row of {} could not be written to its target table: {reason}",
+                state.topic
+            );
         }
         self.refusals.keys.insert(key);
         self.refusals.example = reason;
@@ -238,7 +241,7 @@ fn next_offset(records: &[SinkRecord]) -> i64 {
 
 /// Returns the column list and the data of a `COPY` of records with one definition.
 fn copy_data(records: &[SinkRecord]) -> Result<(String, String), Error> {
-    let malformed = || Error::data("a record of a snapshot has no row");
+    let malformed = || Error::data("a snapshot record contains no row");
     let Definition { key, row } = records
         .first()
         .and_then(|first| Definition::of(first))

@@ -170,7 +170,7 @@ impl State {
         }
         database.disconnect();
         Err(Error::retriable(
-            "the target was restored, or another task writes the table",
+            "the target database was restored, or another task is writing to the table",
         ))
     }
 

@@ -82,28 +82,28 @@ impl Original for Debezium {
             ))
             .define(flag(
                 "delete.enabled",
-                "Tombstones and delete events delete rows.",
+                "Whether tombstones and delete events delete rows.",
             ))
             .define(flag(
                 "truncate.enabled",
-                "A truncate event empties its table.",
+                "Whether a truncate event empties its table.",
             ))
             .define(choice(
                 "schema.evolution",
                 &["none", "basic"],
-                "basic creates missing tables and columns.",
+                "With basic, missing tables and columns are created.",
             ))
             .define(flag(
                 "quote.identifiers",
-                "Names keep their case in PostgreSQL.",
+                "Whether table and column names are quoted, so that they keep their case in PostgreSQL.",
             ))
             .define(list(
                 "field.include.list",
-                "The only fields that are written, each as FIELD or TOPIC:FIELD.",
+                "The only fields to write, each as FIELD or TOPIC:FIELD.",
             ))
             .define(list(
                 "field.exclude.list",
-                "The fields that are not written, in the same form.",
+                "The fields to exclude, each as FIELD or TOPIC:FIELD.",
             ))
             .define(
                 Setting::string("use.time.zone")
@@ -183,7 +183,9 @@ impl Manner {
                 .and_then(Value::as_str);
             name.extend([
                 text.ok_or_else(|| {
-                    Error::data(format!("it has no source.{field}, which {FORMAT} names"))
+                    Error::data(format!(
+                        "it has no source.{field}, which {FORMAT} refers to"
+                    ))
                 })?,
                 rest,
             ]);

@@ -105,7 +105,7 @@ impl Typing {
             .define(
                 Setting::boolean("numeric.precision.mapping")
                     .default("false")
-                    .doc("The same as precision_only."),
+                    .doc("If true, equivalent to numeric.mapping=precision_only."),
             )
             .define(choice(
                 "timestamp.granularity",

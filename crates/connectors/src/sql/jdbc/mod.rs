@@ -35,7 +35,7 @@ fn config() -> ConfigDef {
         .define(choice(
             "quote.sql.identifiers",
             &["always", "never"],
-            "With never, names are read as the database reads them without quotes.",
+            "Whether SQL identifiers are quoted; with never, the database applies its own case rules to them.",
         ))
 }
 

@@ -24,12 +24,12 @@ impl Original for Confluent {
             .define(
                 Setting::boolean("replace.null.with.default")
                     .default("true")
-                    .doc("A null is written as its field's default."),
+                    .doc("Whether a null is replaced with its field's default value."),
             )
             .define(
                 Setting::string("string.output.value.column.name")
                     .default("record_value")
-                    .doc("The column for a value without fields."),
+                    .doc("The column that receives a record value that is not a struct."),
             )
             .define(
                 Setting::int("batch.size")

@@ -61,7 +61,7 @@ impl Reader for JdbcSource {
             .define(
                 Setting::password("query.masked")
                     .optional()
-                    .doc("A query that is never shown."),
+                    .doc("An alternative to the query setting whose text is never displayed."),
             )
             .define(
                 Setting::string("query.suffix")
@@ -81,18 +81,18 @@ impl Reader for JdbcSource {
             .define(
                 Setting::long("timestamp.initial")
                     .optional()
-                    .doc("Milliseconds since 1970 to begin at; -1 is now."),
+                    .doc("The timestamp to start from, in milliseconds since 1970; -1 means the current time."),
             )
             .define(
                 Setting::boolean("validate.non.null")
                     .default("true")
-                    .doc("The columns that order a table must be NOT NULL."),
+                    .doc("Whether the incrementing and timestamp columns must be declared NOT NULL."),
             )
             .define(
                 Setting::long("table.poll.interval.ms")
                     .default("60000")
                     .at_least(1)
-                    .doc("Time between searches for tables."),
+                    .doc("How often to check for new tables."),
             )
     }
 
@@ -185,7 +185,7 @@ impl JdbcSource {
                 "topic.prefix is needed with a query, since it is the topic"
             }
             Some(_) if self.roles.iter().any(|role| role.columns.is_empty()) => {
-                "mode needs the names of its columns with a query"
+                "with a query, the incrementing and timestamp columns that the mode uses must be specified"
             }
             // Only the incrementing column has a default: the table's auto-increment column.
             _ if self.roles.iter().any(|role| {
@@ -196,7 +196,7 @@ impl JdbcSource {
             }
             // The source adds its own ORDER BY and LIMIT to each page. So a LIMIT is accepted and ignored.
             _ if !self.roles.is_empty() && !self.suffix.is_empty() && !is_limit => {
-                "query.suffix can only be a LIMIT, unless mode=bulk"
+                "query.suffix can only be a LIMIT clause, unless mode=bulk"
             }
             _ if self.initial_ms.is_some() && self.pager.database.dialect == Dialect::Sqlite => {
                 "timestamp.initial is not supported with SQLite, which has no standard time format; put the \

@@ -48,7 +48,7 @@ impl Filter {
             ))
             .define(list(
                 "table.exclude.list",
-                "The same for tables to leave out.",
+                "Regular expressions for the qualified names of the tables to exclude.",
             ))
             .define(
                 Setting::list("table.types")
@@ -151,7 +151,7 @@ impl Filter {
             (false, _) => warnings.set(
                 "tables",
                 &format!(
-                    "{} is not found, or is not of table.types",
+                    "{} is not found, or its type is not in table.types",
                     missing.join(", ")
                 ),
             ),

@@ -53,8 +53,7 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
         Long("Read by groups"),
         Long("Connectors"),
     ];
-    let no_topic =
-        "A topic uses the subjects TOPIC-key, TOPIC-value and TOPIC-RECORD, and associated ones.";
+    let no_topic = "Topics match by the subject names TOPIC-key, TOPIC-value and TOPIC-RECORD, or by association.";
 
     let (referrers, is_complete) = referrers(subject).await?;
     let referring = referrers

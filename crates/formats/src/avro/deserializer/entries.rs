@@ -83,7 +83,7 @@ impl<'de> MapAccess<'de> for Entries<'_> {
     ) -> Result<V::Value, ValueError> {
         let pending = self.pending.take();
         let entry =
-            pending.ok_or_else(|| ValueError::new("a value was asked for before its key"))?;
+            pending.ok_or_else(|| ValueError::new("a map value was requested before its key"))?;
         seed.deserialize(self.source.child(&entry.node))
             .map_err(|error| error.within(entry.name.or(entry.written_name).unwrap_or_default()))
     }

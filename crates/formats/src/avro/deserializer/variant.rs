@@ -92,7 +92,7 @@ impl<'s> Variant<'s> {
     fn content(self) -> Result<Source<'s>, ValueError> {
         self.content.ok_or_else(|| {
             ValueError::new(format!(
-                "the variant {} needs more than its name",
+                "the enum variant {} needs a value, but the data has only its name",
                 self.name
             ))
         })

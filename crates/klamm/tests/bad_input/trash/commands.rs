@@ -197,7 +197,7 @@ fn a_stray_stays_until_a_person_removes_it() {
 
     let printed = site.run_block("trash remove --strays");
     assert!(
-        printed.contains("the metadata has no such replica"),
+        printed.contains("metadata does not assign this replica"),
         "{printed}"
     );
     assert_eq!(printed.matches("removed /").count(), 2, "{printed}");

@@ -138,7 +138,7 @@ fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
             "{line}: {run:?}"
         );
     };
-    check("promote", 1, "cluster B has no copies");
+    check("promote", 1, "cluster B has no mirrored topics");
     check(
         "--exact --set klamm.exact.follow.deletions=false",
         1,

@@ -112,7 +112,7 @@ impl CutFolders {
 
         if log.log_start_offset() >= folder.description.cut.offsets.end {
             if progress.removing.count_sweep() {
-                self.remove(folder, "the log start offset has passed its records")?;
+                self.remove(folder, "its records are now below the log start offset")?;
             }
             return Ok(());
         }
@@ -120,7 +120,7 @@ impl CutFolders {
         if !folder.is_covered_by(&log) {
             progress.comparing = Attempts::default();
         } else if progress.comparing.count_sweep() && self.is_restored(folder, &log, is_stopping) {
-            return self.remove(folder, "the replica has the same records again");
+            return self.remove(folder, "the replica contains these records again");
         }
 
         if !progress.is_trimmed && progress.trimming.count_sweep() {

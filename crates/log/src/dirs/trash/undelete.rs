@@ -269,7 +269,7 @@ impl Trash {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         let offsets = Offsets::read(&*self.disk, &key.path).unwrap_or_default();
-        let cause = "the partition's folder in the trash could not be loaded";
+        let cause = "the partition's directory in the trash could not be loaded";
         self.suspects
             .remember_copy(partition, offsets.high_watermark, cause);
 

@@ -249,9 +249,9 @@ fn judge_gap(survey: &LogSurvey, manifest: &mut Manifest, gap: Range<i64>) {
 
     let hole = |cause| DamagedRange::new(DamageKind::Missing, start..gap.end, cause);
     manifest.damage.add(if follows_damage {
-        hole("their segment has lost its end")
+        hole("the segment that held these records was truncated")
     } else if is_unflushed && is_own && !is_sparse {
-        hole("they were not on the disk after an unclean stop")
+        hole("these records were not on the disk after an unclean shutdown")
     } else {
         hole("no segment has them").unreported()
     });

@@ -62,9 +62,9 @@ impl Plan {
         }
 
         self.warnings.push(format!(
-            "{origin} asks for ZooKeeper, and Klamm has only KRaft, as Kafka 4 has. This node does not use \
-             ZooKeeper, and runs as a cluster of its own. If the file has other brokers, they are not in this \
-             cluster; set KAFKA_DEFAULT_REPLICATION_FACTOR=2, and the node prints the lines that join them"
+            "{origin} asks for ZooKeeper, but Klamm supports only KRaft, like Kafka 4. This node does not use \
+             ZooKeeper, and runs as a cluster of its own. If the file has other brokers, they are not in this cluster; \
+             set KAFKA_DEFAULT_REPLICATION_FACTOR=2, and the node prints the lines that join them"
         ));
         self.made.remove(CONNECT);
         self.replaces_zookeeper = true;
@@ -89,7 +89,7 @@ impl Plan {
              for several brokers"
         };
         Err(Error::new(format!(
-            "{origin} asks for ZooKeeper, and Klamm has only KRaft, as Kafka 4 has. {remedy}"
+            "{origin} asks for ZooKeeper, but Klamm supports only KRaft, like Kafka 4. {remedy}"
         )))
     }
 
@@ -187,7 +187,7 @@ impl Plan {
         }
 
         format!(
-            "{origin} asks for ZooKeeper, and Klamm has only KRaft, as Kafka 4 has. {sign}, so this broker is one \
+            "{origin} asks for ZooKeeper, but Klamm supports only KRaft, like Kafka 4. {sign}, so this broker is one \
              of several, and they need a controller. In each broker, remove {removed} and set these variables:\n\n\
              {}\n\
              Then add this service to the brokers' network:\n\n  \
@@ -278,7 +278,7 @@ fn has_zookeepers_data(folder: &Path) -> bool {
 
 fn steps_for_data(folder: &Path) -> String {
     format!(
-        "{} has the data of a broker with ZooKeeper, and Klamm has only KRaft, as Kafka 4 has. Nothing was \
+        "{} has the data of a broker with ZooKeeper, but Klamm supports only KRaft, like Kafka 4. Nothing was \
          changed. If you do not need the data, mount an empty volume. To keep it:\n  \
          1. Start this service with its old image again, and its ZooKeeper.\n  \
          2. Add a service `klamm` with this image, an empty volume at /var/lib/kafka/data, and\n     \

@@ -35,7 +35,7 @@ fn copy(name: &str, node: &Node) -> Result<CopyDefinition> {
         let place = |kind: &str| fields.get(format!("{side}-password-{kind}").as_str());
         match (place("file"), place("variable")) {
             (Some(_), Some(_)) => Err(node.error(format!(
-                "copy {name} has both a file and a variable for the same password"
+                "database copy {name} has both a file and a variable for the same password"
             ))),
             (Some(file), None) => text(file).map(|path| Some(Password::File(path))),
             (None, Some(variable)) => text(variable).map(|name| Some(Password::Variable(name))),

@@ -40,7 +40,8 @@ pub fn decode_message(
     // One part could name the type of an `Any` and another hold its message, which the walk would miss.
     if walk.has_any && walk.has_merge {
         return Err(
-            "it has an Any and a message in several parts, so its size cannot be determined"
+            "its decoded size cannot be determined, because it has an Any field and a message that is encoded in \
+             several parts"
                 .to_owned(),
         );
     }

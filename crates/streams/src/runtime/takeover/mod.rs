@@ -265,7 +265,8 @@ impl EarlierState {
         let mut tables = topology.tables_above(flow, writer).into_iter();
         let table = tables.find(|topic| self.processed.contains(*topic))?;
         Some(format!(
-            "it is new and computed from the table {table}, so it would lack the rows that were read before"
+            "it is new and computed from the table {table}, so it would lack the rows that were read before it was \
+             added"
         ))
     }
 }
@@ -280,7 +281,7 @@ fn difference(before: &StoreDescription, now: &StoreDescription) -> Option<Strin
     }
     if before.key.is_some() != now.key.is_some() {
         return Some(
-            "its keys have changed between a format with schemas and one without".to_owned(),
+            "its keys have changed from a schema registry format to a schemaless one, or vice versa".to_owned(),
         );
     }
     if let (Some(before), Some(now)) = (&before.rows, &now.rows)

@@ -110,7 +110,9 @@ fn misfit(rows: &[WindowRow], windows: Windows, is_described: bool) -> Option<Fi
     let (start, timestamp) = live().find(|(start, timestamp)| !fits(*start, *timestamp))?;
 
     Some(Finding {
-        reason: format!("it has a window from {start} with a record of {timestamp}"),
+        reason: format!(
+            "it has a window that starts at {start} and contains a record with timestamp {timestamp}"
+        ),
         // A described store may still have rows from before a change that was accepted, so only the
         // windows of its newest record are proof.
         is_proven: timestamp == newest || (!is_described && matches!(windows, Windows::Time(_))),
@@ -132,7 +134,7 @@ fn missing_windows(rows: &[WindowRow], windows: Windows, is_complete: bool) -> O
             // A record's earlier windows may have been closed, but not its later ones.
             let isolated = live().filter(|row| row.reaches(time.advance_ms));
             (
-                "its records are missing from the overlapping windows",
+                "its stored records are missing from the windows that would overlap them",
                 isolated.map(|row| row.start).collect(),
             )
         }
@@ -142,7 +144,7 @@ fn missing_windows(rows: &[WindowRow], windows: Windows, is_complete: bool) -> O
                 return None;
             }
             (
-                "it has no window that ends at a record",
+                "none of its stored windows ends at a record, as sliding windows do",
                 live().map(|row| row.start).collect(),
             )
         }

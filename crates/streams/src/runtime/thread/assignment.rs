@@ -308,7 +308,8 @@ impl StreamThread {
             return Ok(true);
         };
 
-        tracing::warn!(thread = self.name, %partition, committed, found, "the group's offset is below this thread's last commit");
+        tracing::warn!(thread = self.name, %partition, committed, found, "the group's committed offset is lower than \
+            the offset that this thread last committed");
         if !self.own_commits.has_rejoined {
             if let Some(member) = &self.member {
                 member.resign();

@@ -128,7 +128,7 @@ async fn consume(
     let found = consumer.topic(topic).await.context(&failed)?;
     if found.partitions.len() != 1 {
         return Err(Error::new(format!(
-            "{topic} has more than the one partition that a copy gives it"
+            "{topic} has several partitions, but the topics of a database copy must have exactly one"
         )));
     }
 

@@ -219,7 +219,7 @@ fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Op
     let status = alone.status(now_ms);
     let Some(table) = status.tables.iter().find(|table| table.topic == topic) else {
         return Some(Progress::Behind(
-            "the source does not report the table".to_owned(),
+            "the source connector does not report the table".to_owned(),
         ));
     };
     let reason = table

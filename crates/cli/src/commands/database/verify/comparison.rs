@@ -130,7 +130,12 @@ impl Verify {
         pass: Pass,
     ) -> Result<Job, Failure> {
         let writer = copy.connectors().find(|(own, _)| *own == role);
-        let lost = || Failure::new(format!("the copy no longer has its {} target", role.word()));
+        let lost = || {
+            Failure::new(format!(
+                "the database copy no longer has a {} target",
+                role.word()
+            ))
+        };
         let (_, connector) = writer.ok_or_else(lost)?;
         let settings = connector.settings.clone();
         let target = match role {
@@ -242,7 +247,10 @@ fn source_name(table: &Table) -> TableName {
 
 fn unwritten(table: &Table) -> Report {
     let state = table.reason.as_deref().unwrap_or(table.state.word());
-    Report::failed(0, format!("the sink reports no table for it yet ({state})"))
+    Report::failed(
+        0,
+        format!("the sink connector has not reported a target table for it yet ({state})"),
+    )
 }
 
 /// Refuses settings whose value only the worker knows. A variable is never resolved here, since a connector's author
@@ -301,7 +309,7 @@ fn note_other_tables(others: &[TableName]) {
         count => format!(" and {count} more"),
     };
     note(&format!(
-        "not in the copy, and so not compared: {}{more}",
+        "not part of the database copy, and so not compared: {}{more}",
         names.join(", ")
     ));
 }

@@ -159,7 +159,7 @@ impl Verify {
         match unequal.count() {
             0 => Ok(()),
             count => Err(Failure::new(format!(
-                "{count} of {} did not come out equal{advice}",
+                "{count} of {} did not confirm a match{advice}",
                 counted(findings.len() as u64, "comparison")
             ))),
         }
@@ -193,7 +193,7 @@ impl Verify {
         let unknown = self.tables.iter().find(is_unknown);
         if unknown.is_some() || tables.is_empty() {
             return Err(Failure::new(format!(
-                "copy {0} reports no table{1}; see klamm database status {0}",
+                "database copy {0} reports no table{1}; see klamm database status {0}",
                 self.name,
                 unknown.map(|name| format!(" {name}")).unwrap_or_default()
             )));
