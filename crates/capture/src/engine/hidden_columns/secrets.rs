@@ -384,7 +384,7 @@ mod tests {
             assert!(
                 after(hiding, &[hiding], "t", "id pan")
                     .unwrap_err()
-                    .contains("hid as public.t.card")
+                    .contains("hidden column public.t.card")
             );
             assert!(
                 after(hiding, &[hiding], "u", "id card")
