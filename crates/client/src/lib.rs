@@ -67,7 +67,6 @@
 mod admin;
 mod any_error;
 mod assignor;
-mod backoff;
 mod classic_member;
 mod clock;
 mod close_error;

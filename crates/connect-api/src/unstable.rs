@@ -1,5 +1,7 @@
 //! Items that only the worker and Klamm's own plug-ins need. They may change in any release.
 
+pub use klamm_client::unstable::Backoff;
+
 pub use crate::config::choice::{choice, chosen, given};
 pub use crate::config::parse::items;
 pub use crate::connector_events::{ConnectorEvents, Waiting};

@@ -1,7 +1,5 @@
 //! The wall clock, and pauses between attempts.
 
-use std::time::Duration;
-
 use klamm_client::unstable::Backoff;
 
 use crate::limits::{RETRY_PAUSE, RETRY_PAUSE_MAX};
@@ -13,10 +11,5 @@ pub fn now_ms() -> i64 {
 
 /// Returns the pauses between the attempts of a worker's own steps.
 pub(crate) fn retry_backoff() -> Backoff {
-    backoff_within(RETRY_PAUSE, RETRY_PAUSE_MAX)
-}
-
-/// Returns pauses that begin at `first`, and never exceed `max`.
-pub(crate) fn backoff_within(first: Duration, max: Duration) -> Backoff {
-    Backoff::new(first.min(max), max)
+    Backoff::within(RETRY_PAUSE, RETRY_PAUSE_MAX)
 }

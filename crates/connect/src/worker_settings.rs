@@ -11,7 +11,6 @@ use klamm_text::providers::{Providers, Unresolved};
 use crate::config::{Config, ConfigDef, Setting, Settings};
 use crate::exposure::{self, ExposedSetting, TRUSTS_VARIABLES};
 use crate::java_worker::{JAVA_WORKER, JavaWorker};
-use crate::time::backoff_within;
 use crate::{Error, Plugins};
 
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
@@ -142,7 +141,7 @@ impl WorkerSettings {
             tracing::warn!("worker setting {name} has no effect");
         }
 
-        let backoff = backoff_within(
+        let backoff = Backoff::within(
             config.get("klamm.restart.backoff.ms")?,
             config.get("klamm.restart.backoff.max.ms")?,
         );

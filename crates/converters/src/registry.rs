@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
+use klamm_connect_api::unstable::Backoff;
 use klamm_serdes::unstable::Parsed;
 use klamm_serdes::{Client, Error as Failure, Schema, SchemaId, SchemaType};
 
@@ -366,7 +367,7 @@ impl Registry {
         &self,
         call: impl Fn() -> F,
     ) -> Result<T, Failure> {
-        let mut pause = self.pause;
+        let mut backoff = Backoff::within(self.pause, self.pause_max);
         for _ in 0..self.retries_max {
             match call().await {
                 Err(failure) if is_transient(&failure) => {
@@ -374,8 +375,7 @@ impl Registry {
                 }
                 result => return result,
             }
-            tokio::time::sleep(pause.min(self.pause_max)).await;
-            pause = pause.saturating_mul(2);
+            tokio::time::sleep(backoff.next_pause()).await;
         }
         call().await
     }

@@ -11,6 +11,7 @@
 //! - Bytes leave in the order in which they were queued, whether they come from memory or from a file.
 //! - An idle connection holds no buffer ([`BufferPool`]).
 
+mod backoff;
 mod buffer_pool;
 mod file_slice;
 mod inbound;
@@ -25,6 +26,7 @@ mod stream;
 pub mod tls;
 mod tls_failure;
 
+pub use backoff::Backoff;
 pub use buffer_pool::BufferPool;
 pub use file_slice::{FileSlice, FileSource};
 pub use inbound::{FrameError, Inbound};

@@ -29,7 +29,7 @@ use crate::{Error, Operation};
 
 /// How often a request is sent while leaders or coordinators move. The pause doubles each time.
 const ATTEMPTS_MAX: u32 = 5;
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::MAX);
+const BACKOFF: Backoff = Backoff::unlimited(Duration::from_millis(100));
 
 /// The delivery states on the wire.
 const AVAILABLE: i8 = 0;

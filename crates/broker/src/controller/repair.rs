@@ -10,6 +10,7 @@ use klamm_config::BrokerConfig;
 use klamm_metadata::log_batch::{BatchContents, encode_control_batch, encode_metadata_batch};
 use klamm_metadata::snapshot::{Snapshot, SnapshotId};
 use klamm_metadata::{MetadataImage, MetadataRecord};
+use klamm_net::Backoff;
 
 use super::driver::{Driver, DriverError, Work};
 use super::metadata_log::{ExpectedContents, MetadataLogError};
@@ -35,7 +36,7 @@ pub(crate) struct Checks {
     is_for_request: bool,
     /// Damage is left alone until this time, because the last rewrite has not helped.
     rewrite_not_before_ms: i64,
-    rewrite_pause_ms: i64,
+    rewrite_backoff: Backoff,
 }
 
 impl Checks {
@@ -49,7 +50,10 @@ impl Checks {
             not_before_ms: now_ms,
             is_for_request: false,
             rewrite_not_before_ms: now_ms,
-            rewrite_pause_ms: METADATA_REWRITE_PAUSE_MS,
+            rewrite_backoff: Backoff::from_millis(
+                METADATA_REWRITE_PAUSE_MS as u64,
+                METADATA_CHECK_INTERVAL_MS_MAX as u64,
+            ),
         }
     }
 
@@ -117,7 +121,7 @@ impl Driver {
             Ok(Some(damage)) => damage,
             Ok(None) => {
                 checks.rewrite_not_before_ms = now_ms;
-                checks.rewrite_pause_ms = METADATA_REWRITE_PAUSE_MS;
+                checks.rewrite_backoff.reset();
                 return Ok(());
             }
             Err(error) => {
@@ -129,9 +133,8 @@ impl Driver {
         // Each rewrite keeps a copy of the log, so a disk that damages all of them must not be filled.
         let is_for_request = checks.is_for_request;
         if now_ms >= checks.rewrite_not_before_ms {
-            checks.rewrite_not_before_ms = now_ms + checks.rewrite_pause_ms;
-            checks.rewrite_pause_ms =
-                (2 * checks.rewrite_pause_ms).min(METADATA_CHECK_INTERVAL_MS_MAX);
+            let pause = checks.rewrite_backoff.next_pause();
+            checks.rewrite_not_before_ms = now_ms + pause.as_millis() as i64;
             if self.rewrite(&damage.to_string()).await? {
                 // The next check shows whether the new files are intact.
                 self.parts.checks.request(now_ms);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::BrokerConfig;
+use klamm_net::Backoff;
 use klamm_net::peer::{Link, LinkSecurity, PeerAddress, PeerConnection, PeerError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -139,9 +140,7 @@ impl Dialer {
             .lock()
             .get(address)
             .map_or(0, |failure| failure.count);
-        self.setup_timeout
-            .saturating_mul(2_u32.saturating_pow(failed))
-            .min(self.setup_timeout_max)
+        Backoff::within(self.setup_timeout, self.setup_timeout_max).pause_after(failed)
     }
 
     /// Notes a failed dial. Returns the warning that is due.

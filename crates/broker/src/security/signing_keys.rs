@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use klamm_login::{Endpoint, login_module, strimzi};
 use klamm_net::peer::LoginError;
 use klamm_net::tls::verify_es512;
-use klamm_net::{SecuritySettings, SettingError};
+use klamm_net::{Backoff, SecuritySettings, SettingError};
 use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
 use klamm_security::sasl::oauthbearer::{AcceptedToken, Jwks, JwksError, TokenRefusal};
 use parking_lot::Mutex;
@@ -110,15 +110,15 @@ impl SigningKeys {
 
     pub(super) async fn fetch(&self) -> Result<(), SettingError> {
         let start = Instant::now();
-        let mut pause = self.backoff;
+        let mut backoff = Backoff::unlimited(self.backoff);
         let text = loop {
+            let pause = backoff.next_pause();
             match self.endpoint.get().await {
                 Err(LoginError::Unavailable(_)) if start.elapsed() + pause < self.patience => {
                     sleep(pause).await
                 }
                 fetched => break fetched.map_err(|error| SettingError::new(JWKS_URL, error))?,
             }
-            pause *= 2;
         };
 
         let keys = Jwks::parse(&text, verify_es512);

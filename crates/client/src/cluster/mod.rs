@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use klamm_net::{Network, TcpNetwork};
+use klamm_net::{Backoff, Network, TcpNetwork};
 use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::{ApiKey, ErrorCode, Request, Uuid};
@@ -28,7 +28,6 @@ use self::fencing::FencingProbe;
 pub use self::metadata::{Broker, Partition, Topic};
 pub(crate) use self::metadata::{Metadata, NamedLeader};
 use self::outage::Outage;
-use crate::backoff::Backoff;
 use crate::clock::now_ms;
 use crate::config::ClientConfig;
 use crate::connection::traffic::ClientKind;

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_core::future::BoxFuture;
+use klamm_net::Backoff;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tracing::{Instrument, Span};
@@ -30,7 +31,6 @@ use self::handler::Handler;
 use self::last_attempts::LastAttempts;
 pub use self::typed::Nullable;
 use self::worker::Worker;
-use crate::backoff::Backoff;
 use crate::partitions::{Order, PROCESS_BUDGET};
 use crate::{
     ConsumeError, Consumer, ConsumerRecord, Error, ErrorKind, PartitionOptions, Partitions,

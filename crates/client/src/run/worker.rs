@@ -7,6 +7,7 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_net::Backoff;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tracing::{Instrument, Span};
@@ -17,7 +18,6 @@ use super::exclusion::Exclusion;
 use super::failure::FailedRecord;
 use super::handler::Handler;
 use super::last_attempts::LastAttempts;
-use crate::backoff::Backoff;
 use crate::partitions::Order;
 use crate::{Ack, ConsumerMonitor, ConsumerRecord, Error, ErrorKind, PartitionStream};
 

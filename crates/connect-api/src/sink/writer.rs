@@ -3,6 +3,8 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use klamm_client::unstable::Backoff;
+
 use crate::config::{Config, ConfigDef, Report, Setting, Settings};
 use crate::limits::{BACKOFF_MAX, WRITE_BYTES};
 use crate::{
@@ -265,11 +267,8 @@ impl TaskState {
                 .retry_after(error.wait());
         }
 
-        let pause = self
-            .backoff
-            .saturating_mul(2u32.saturating_pow(self.retries));
-        self.context
-            .retry_after(pause.min(BACKOFF_MAX.max(self.backoff)).max(error.wait()));
+        let pause = Backoff::new(self.backoff, BACKOFF_MAX).pause_after(self.retries);
+        self.context.retry_after(pause.max(error.wait()));
         self.retries += 1;
         error
     }

@@ -16,7 +16,6 @@ use crate::config::Config;
 use crate::job::Job;
 use crate::limits::RETRY_PAUSE;
 use crate::metrics::{Counter, Counters};
-use crate::time::backoff_within;
 use crate::unstable::{DeadLetterSink, at_offset, record_cannot_be};
 use crate::{Error, SinkRecord, Warnings};
 
@@ -48,7 +47,7 @@ impl Tolerance {
             logs: config.get("errors.log.enable")?,
             logs_records: config.get("errors.log.include.messages")?,
             retry_timeout_ms: config.get("errors.retry.timeout")?,
-            backoff: backoff_within(RETRY_PAUSE, max),
+            backoff: Backoff::within(RETRY_PAUSE, max),
             dead_letters: if is_sink {
                 DeadLetters::open(run, config).await?
             } else {

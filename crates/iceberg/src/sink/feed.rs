@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use klamm_client::unstable::Backoff;
 use klamm_columns::change::key_text;
 use klamm_columns::copy::is_alike;
 use klamm_columns::ids::Series;
@@ -54,7 +55,9 @@ pub(super) struct Feed {
     pub(super) job_memory: usize,
     commit_due: Instant,
     pub(super) load_due: Instant,
-    backoff: Duration,
+    /// The pause before the table is loaded again; zero while nothing fails.
+    pause: Duration,
+    backoff: Backoff,
     /// The partitions and offsets of the records in the dead-letter queue that a rewind would read again. A record
     /// between them may have been a row at first, and not fit the table any more.
     rejected: BTreeSet<(i32, i64)>,
@@ -98,7 +101,8 @@ impl Feed {
             job_memory: 0,
             commit_due: Instant::now() + settings.commit_interval.min(FIRST_COMMIT),
             load_due: Instant::now(),
-            backoff: Duration::ZERO,
+            pause: Duration::ZERO,
+            backoff: Backoff::new(BACKOFF_MAX / 32, BACKOFF_MAX),
             rejected: BTreeSet::new(),
             waiting_since_ms: [None; 2],
             has_rescued: false,
@@ -131,7 +135,7 @@ impl Feed {
         self.resume = Resume::default();
         self.expiry = None;
 
-        self.load_due = Instant::now() + self.backoff;
+        self.load_due = Instant::now() + self.pause;
         self.context.pause(&self.assigned());
     }
 
@@ -161,7 +165,7 @@ impl Feed {
             tracing::warn!("{message}");
         }
         self.error = Some(shown);
-        self.backoff = (self.backoff * 2).clamp(BACKOFF_MAX / 32, BACKOFF_MAX);
+        self.pause = self.backoff.next_pause();
         self.rewind();
         Ok(())
     }
@@ -169,7 +173,8 @@ impl Feed {
     fn note_health(&mut self) {
         self.context.warnings().clear(&self.target.topic);
         self.error = None;
-        self.backoff = Duration::ZERO;
+        self.pause = Duration::ZERO;
+        self.backoff.reset();
     }
 
     pub(super) async fn accept(&mut self, records: &[SinkRecord]) -> Result<(), Error> {

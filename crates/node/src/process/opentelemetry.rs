@@ -7,6 +7,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use klamm_broker::{Sampling, Server, Telemetry};
+use klamm_net::Backoff;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 use reqwest::{Client, Response, Url};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -120,7 +121,7 @@ impl Endpoint {
         };
 
         let deadline = Instant::now() + self.timeout;
-        let mut backoff = RETRY_BACKOFF;
+        let mut backoff = Backoff::unlimited(RETRY_BACKOFF);
         loop {
             let request = self
                 .client
@@ -142,14 +143,15 @@ impl Endpoint {
                 .headers()
                 .get(RETRY_AFTER)
                 .and_then(|header| header.to_str().ok()?.parse().ok());
-            let pause = asked.map_or(backoff, Duration::from_secs).max(backoff);
+            let pause = backoff
+                .next_pause()
+                .max(Duration::from_secs(asked.unwrap_or(0)));
             // These are the statuses that OTLP allows a client to retry.
             let is_busy = matches!(status.as_u16(), 429 | 502..=504);
             if !is_busy || pause >= deadline.saturating_duration_since(Instant::now()) {
                 return Err(format!("the collector returned {status}; {ADVICE}"));
             }
             tokio::time::sleep(pause).await;
-            backoff *= 2;
         }
     }
 }

@@ -33,7 +33,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Returns the wait after this many deliveries.
+    /// Returns the wait after this many deliveries. A machine may not depend on `klamm-net`, whose `Backoff` all
+    /// retries use.
     #[must_use]
     pub fn wait_ms(self, delivery_count: i16) -> i64 {
         let doublings = u32::try_from(delivery_count - 1).unwrap_or(0);

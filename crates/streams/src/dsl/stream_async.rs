@@ -42,7 +42,7 @@ impl Retries {
     where
         F: Future<Output = Result<R, BoxError>>,
     {
-        let mut backoff = Backoff::new(self.first_pause.min(self.pause_max), self.pause_max);
+        let mut backoff = Backoff::within(self.first_pause, self.pause_max);
         for _ in 0..self.count {
             match attempt().await {
                 Ok(result) => return Ok(result),

@@ -7,6 +7,8 @@
 use std::cell::{OnceCell, RefCell};
 use std::time::Instant;
 
+use klamm_client::unstable::Backoff;
+
 use crate::error::SerdeError;
 use crate::limits::{OUTAGE_PATIENCE, OUTAGE_PAUSE_MAX, OUTAGE_WARNING_INTERVAL, RETRY_PAUSE};
 
@@ -47,7 +49,7 @@ impl Outage {
     /// If the outage is lasting, or the instance closes; outside a stream thread also after 30 s. Return that
     /// error from the serde. It fails the task, and no error handler can skip the record.
     pub fn wait_out<T>(mut attempt: impl FnMut() -> Result<T, Self>) -> Result<T, SerdeError> {
-        let mut pause = RETRY_PAUSE;
+        let mut backoff = Backoff::new(RETRY_PAUSE, OUTAGE_PAUSE_MAX);
         let mut began = None;
         let mut warned = None::<Instant>;
         loop {
@@ -77,8 +79,7 @@ impl Outage {
                     "a serde is waiting for an external service: {reason}"
                 );
             }
-            std::thread::sleep(pause);
-            pause = OUTAGE_PAUSE_MAX.min(2 * pause);
+            std::thread::sleep(backoff.next_pause());
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_coordinator::{ShareStateKey, ShareStateResult};
+use klamm_net::Backoff;
 use klamm_protocol::ErrorCode;
 
 use super::{ShareStateRequest, StateEntry};
@@ -22,14 +23,13 @@ impl Coordinators {
         key: &ShareStateKey,
         request: ShareStateRequest,
     ) -> ShareStateResult {
-        let mut retry_ms = SHARE_COORDINATOR_RETRY_MS_MIN;
+        let mut backoff = Backoff::unlimited(Duration::from_millis(SHARE_COORDINATOR_RETRY_MS_MIN));
         for _ in 1..SHARE_COORDINATOR_ATTEMPTS_MAX {
             match self.ask_share_coordinator_once(key, &request).await {
                 Err(error) if is_retriable(error) => {}
                 result => return result,
             }
-            tokio::time::sleep(Duration::from_millis(retry_ms)).await;
-            retry_ms *= 2;
+            tokio::time::sleep(backoff.next_pause()).await;
         }
         self.ask_share_coordinator_once(key, &request).await
     }

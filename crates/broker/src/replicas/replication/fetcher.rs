@@ -24,8 +24,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use klamm_invariants::Checker;
 use klamm_log::remote::Bytes;
-use klamm_net::BufferPool;
 use klamm_net::peer::Link;
+use klamm_net::{Backoff, BufferPool};
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{
     FetchPartition, FetchTopic, ForgottenTopic, KlammPipeline, ReplicaState,
@@ -587,9 +587,8 @@ fn with_own_buffer(link: Link) -> PeerConnection {
 /// `replica.fetch.backoff.ms` at most.
 pub(super) fn back_off_ms(replicas: &Replicas, failures: u32) -> u64 {
     let max = replicas.node().config().replica_fetch_backoff_ms.max(0) as u64;
-    REPLICA_RETRY_MS_MIN
-        .saturating_mul(1 << failures.min(16))
-        .min(max)
+    let backoff = Backoff::from_millis(REPLICA_RETRY_MS_MIN.min(max), max);
+    backoff.pause_after(failures).as_millis() as u64
 }
 
 fn fetch_partition(

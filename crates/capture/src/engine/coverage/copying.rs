@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use klamm_connect_api::unstable::SweepStep;
+use klamm_connect_api::unstable::{Backoff, SweepStep};
 use twox_hash::XxHash3_64;
 
 use super::budget::Budget;
@@ -594,7 +594,7 @@ impl Known {
 
     fn has_rested(&self, is_damaged: bool, now: Instant) -> bool {
         let mut pause =
-            PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.attempts.saturating_sub(1)));
+            Backoff::new(PAUSE_MIN, PAUSE_MAX).pause_after(self.attempts.saturating_sub(1));
         let mut since = self.begun_at;
         if !is_damaged {
             pause = pause.max(PAUSE_PER_ROW * u32::try_from(self.rows_read).unwrap_or(u32::MAX));

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_net::Backoff;
 use klamm_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use klamm_protocol::{ErrorCode, Uuid};
 use parking_lot::Mutex;
@@ -238,15 +239,14 @@ impl Drop for ExitGuard {
 async fn run(ending: ExitGuard) {
     let membership = &ending.0;
     // A new group gets its partitions shortly after the first heartbeat, so the next ones come early.
-    let mut pause_max = FIRST_PAUSE;
+    let mut early = Backoff::unlimited(FIRST_PAUSE);
     loop {
         let has_topics = !membership.state.lock().topics.is_empty();
         if !has_topics {
             membership.wake.notified().await;
             continue;
         }
-        let pause = membership.beat().await.min(pause_max);
-        pause_max = pause_max.saturating_mul(2);
+        let pause = membership.beat().await.min(early.next_pause());
         let _ = tokio::time::timeout(pause, membership.wake.notified()).await;
     }
 }

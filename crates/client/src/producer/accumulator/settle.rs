@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_net::Backoff;
 use klamm_protocol::ErrorCode;
 
 use super::{Accumulator, Answer, SettleOutcome};
 use crate::producer::batch::Batch;
 use crate::producer::delivery::{BatchAck, DeliveryError};
-
-/// The pause before a retry doubles at most so often, which keeps the shift from overflowing.
-const BACKOFF_DOUBLINGS_MAX: u32 = 20;
 
 impl Accumulator {
     /// Takes back a batch that `drain` handed out.
@@ -183,10 +181,10 @@ impl Accumulator {
     }
 
     fn backoff_ms(&self, attempts: u32) -> i64 {
-        let doubled = self
-            .limits
-            .retry_backoff_ms
-            .saturating_mul(1 << (attempts - 1).min(BACKOFF_DOUBLINGS_MAX));
-        doubled.min(self.limits.retry_backoff_max_ms)
+        let backoff = Backoff::within(
+            Duration::from_millis(self.limits.retry_backoff_ms as u64),
+            Duration::from_millis(self.limits.retry_backoff_max_ms as u64),
+        );
+        backoff.pause_after(attempts - 1).as_millis() as i64
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use klamm_columns::copy::{Definition, is_alike, is_complete};
+use klamm_connect_api::unstable::Backoff;
 use klamm_connect_api::{Context, Error, SinkRecord, SinkTaskContext, TopicPartition, Writer};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -60,7 +61,7 @@ struct Flow {
 
 struct Failure {
     reason: String,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Feed {
@@ -117,8 +118,8 @@ impl Feed {
             let stored = State::read(&mut target.sink.database, &self.partition.topic).await;
             let version = stored.ok().map(|stored| stored.map(|state| state.version));
             if was_flowing.is_none() || version.is_none_or(|version| version == was_flowing) {
-                let failure = Failure::after(self.failure.take(), &self.partition, &error);
-                self.phase = Phase::Unknown(Some(Instant::now() + failure.pause));
+                let mut failure = Failure::after(self.failure.take(), &self.partition, &error);
+                self.phase = Phase::Unknown(Some(Instant::now() + failure.backoff.next_pause()));
                 self.failure = Some(failure);
             }
         }
@@ -372,7 +373,7 @@ impl Flow {
 }
 
 impl Failure {
-    /// Returns a failure whose pause is twice that of the `earlier` one.
+    /// Returns a failure that continues the backoff of the `earlier` one.
     fn after(earlier: Option<Self>, partition: &TopicPartition, error: &Error) -> Self {
         let reason = format!("{:.1000}", error.to_string());
         if earlier
@@ -381,8 +382,10 @@ impl Failure {
         {
             tracing::warn!("the table of {} waits: {reason}", partition.topic);
         }
-        let pause = earlier.map_or(PAUSE_MIN, |earlier| (2 * earlier.pause).min(PAUSE_MAX));
-        Self { reason, pause }
+        let backoff = earlier.map_or(Backoff::new(PAUSE_MIN, PAUSE_MAX), |earlier| {
+            earlier.backoff
+        });
+        Self { reason, backoff }
     }
 }
 

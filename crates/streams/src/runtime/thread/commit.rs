@@ -17,8 +17,8 @@ use super::StreamThread;
 use crate::error::TableError;
 use crate::limits::{
     CALL_POLL_INTERVAL, COMMIT_INTERVALS_PER_STEP, DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE,
-    HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL, RETRY_PAUSE, RETRY_PAUSE_MAX, SETTLE_PATIENCE,
-    STEP_TIME_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX, WITHHELD_BYTES_MAX,
+    HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL, SETTLE_PATIENCE, STEP_TIME_MAX, UNSAVED_MS_MAX,
+    UNSAVED_OFFSETS_MAX, WITHHELD_BYTES_MAX,
 };
 use crate::runtime::active::{ActiveTask, Phase};
 use crate::runtime::lookup::{Role, unknown};
@@ -284,7 +284,7 @@ impl StreamThread {
 
     fn note_commit(&mut self, offsets: BTreeMap<TopicPartition, GroupOffset>, began: Instant) {
         self.own_commits.note(offsets);
-        self.retry_pause = Duration::ZERO;
+        self.backoff.reset();
         self.transaction_size.note_sent(self.sender.produced_bytes);
         self.transaction_size.end(/* is_committed */ true);
         self.totals.commits += 1;
@@ -375,8 +375,7 @@ impl StreamThread {
         }
 
         self.roll_back().await?;
-        self.retry_pause = (2 * self.retry_pause).clamp(RETRY_PAUSE, RETRY_PAUSE_MAX);
-        sleep(self.retry_pause).await;
+        sleep(self.backoff.next_pause()).await;
         Ok(())
     }
 

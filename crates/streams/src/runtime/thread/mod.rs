@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use klamm_client::unstable::Backoff;
 use klamm_client::{
     ConsumeError, Consumer, Event, StreamsMember, StreamsStatus, TopicPartition, Uuid,
 };
@@ -52,7 +53,7 @@ use super::transaction_size::TransactionSize;
 use super::watermarks::Watermarks;
 use crate::limits::{
     CALL_POLL_INTERVAL, IDLE_MAX, LOOKUP_INTERVAL, METRICS_INTERVAL, RESTORED_PER_ROUND,
-    RETRY_PAUSE, ROUND_TIME_MAX, UNSETTLED_MAX,
+    RETRY_PAUSE, RETRY_PAUSE_MAX, ROUND_TIME_MAX, UNSETTLED_MAX,
 };
 use crate::task::{Activity, Pulse, TaskId};
 
@@ -105,8 +106,8 @@ pub(super) struct StreamThread {
     rates: Rates,
     /// The number of transactional ids that the thread has left behind.
     spare_ids: u32,
-    /// The pause after the last roll-back; zero after a commit.
-    retry_pause: Duration,
+    /// The pauses after roll-backs. A commit resets it.
+    backoff: Backoff,
     transaction_size: TransactionSize,
     /// Whether a look-up has succeeded; queries need its partition counts.
     knows_topics: bool,
@@ -196,7 +197,7 @@ impl StreamThread {
             },
             was_running: false,
             rates: Rates::new(now),
-            retry_pause: Duration::ZERO,
+            backoff: Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX),
             transaction_size: TransactionSize::new(config.transaction_timeout()?),
             knows_topics: false,
             application,

@@ -1,4 +1,4 @@
-//! Pauses between attempts: each twice the one before, up to a limit.
+//! Pauses between attempts: each twice the one before, up to a limit. Brokers and clients share it.
 
 use std::time::Duration;
 
@@ -21,7 +21,18 @@ impl Backoff {
         }
     }
 
-    pub(crate) fn from_millis(first_ms: u64, max_ms: u64) -> Self {
+    /// Returns pauses from `first` that never exceed `max`, even if `first` does.
+    pub fn within(first: Duration, max: Duration) -> Self {
+        Self::new(first.min(max), max)
+    }
+
+    /// Returns pauses that double without a limit, for a caller that limits its attempts or their time.
+    pub const fn unlimited(first: Duration) -> Self {
+        Self::new(first, Duration::MAX)
+    }
+
+    /// The same as [`Self::new`], in milliseconds.
+    pub const fn from_millis(first_ms: u64, max_ms: u64) -> Self {
         Self::new(
             Duration::from_millis(first_ms),
             Duration::from_millis(max_ms),
@@ -63,5 +74,15 @@ mod tests {
         assert_eq!(pauses, [50, 100, 200, 400, 800, 1000, 1000]);
         backoff.reset();
         assert_eq!(backoff.next_pause().as_millis(), 50);
+    }
+
+    #[test]
+    fn a_limit_below_the_first_pause_applies_only_on_request() {
+        let first = Duration::from_secs(5);
+        let max = Duration::from_secs(1);
+        for pauses in [0, 1, u32::MAX] {
+            assert_eq!(Backoff::new(first, max).pause_after(pauses), first);
+            assert_eq!(Backoff::within(first, max).pause_after(pauses), max);
+        }
     }
 }
