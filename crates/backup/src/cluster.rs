@@ -6,17 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_client::unstable::{Fetch, FetchFrom, LedPartition, list_ranges};
+use klamm_client::unstable::{FetchFrom, LedPartition, RangeReader, list_ranges};
 use klamm_client::{Admin, ErrorCode, Topic, TopicPartition, Uuid};
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use klamm_records::{AnyBatch, any_batches};
+use klamm_records::AnyBatch;
 use tokio::time::{Instant, sleep};
 
 use crate::limits::{
-    COMMIT_TIMEOUT_MS, FETCH_BYTES, FETCH_WAIT_MS, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, SENTENCES_MAX,
-    TOPICS_PER_REQUEST_MAX,
+    COMMIT_TIMEOUT_MS, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, SENTENCES_MAX, TOPICS_PER_REQUEST_MAX,
 };
 use crate::{ClusterError, Error};
 
@@ -31,6 +30,17 @@ pub(crate) struct PartitionLeader {
     pub(crate) topic_id: Uuid,
     pub(crate) leader: Option<i32>,
     pub(crate) leader_epoch: i32,
+}
+
+impl PartitionLeader {
+    pub(crate) fn fetch_from(&self, offset: i64) -> FetchFrom<'_> {
+        FetchFrom {
+            name: &self.name,
+            topic_id: self.topic_id,
+            leader_epoch: self.leader_epoch,
+            offset,
+        }
+    }
 }
 
 pub(crate) type Configs = Vec<DescribeConfigsResourceResult<'static>>;
@@ -131,29 +141,11 @@ pub(crate) async fn ranges(
     ranges
 }
 
-/// Returns a fetch without a session, which also reads aborted and open transactions.
-pub(crate) fn fetch<'a>(
-    offsets: impl Iterator<Item = (&'a PartitionLeader, i64)>,
-    bytes_max: usize,
-) -> Fetch<'a> {
-    let partitions = offsets.map(|(led, offset)| FetchFrom {
-        name: &led.name,
-        topic_id: led.topic_id,
-        leader_epoch: led.leader_epoch,
-        offset,
-    });
-    Fetch::new(
-        partitions.collect(),
-        bytes_max.min(FETCH_BYTES) as i32,
-        FETCH_WAIT_MS,
-    )
-}
-
 /// Calls `take` with the batches of a partition that hold these offsets, in order.
 pub(crate) async fn read(
     admin: &Admin,
     led: &PartitionLeader,
-    mut offsets: Range<i64>,
+    offsets: Range<i64>,
     mut take: impl FnMut(&AnyBatch<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let failed =
@@ -162,39 +154,14 @@ pub(crate) async fn read(
         .leader
         .ok_or_else(|| failed(ClusterError::not_ready("it has no leader")))?;
     let connection = admin.dedicated_connection(leader).await?;
-    let mut buffer = Vec::new();
 
-    while !offsets.is_empty() {
-        let fetched = fetch([(led, offsets.start)].into_iter(), FETCH_BYTES)
-            .send(&connection, buffer)
-            .await?;
-        // An error of the whole fetch leaves the response without partitions.
-        let answer = fetched
-            .partitions
-            .first()
-            .ok_or_else(|| failed(ClusterError::of_leader(fetched.error_code)))?;
-        answer
-            .error_code
-            .check()
-            .map_err(|code| failed(ClusterError::of_leader(code)))?;
-
-        let before = offsets.start;
-        for batch in any_batches(fetched.batches(answer)) {
-            let batch = batch.map_err(|error| failed(ClusterError::not_ready(error)))?;
-            // The response may go on beyond the wanted offsets.
-            if !offsets.is_empty() {
-                take(&batch)?;
-                offsets.start = batch.last_offset().saturating_add(1);
-            }
-        }
-
-        if offsets.start <= before {
-            return Err(failed(ClusterError::not_ready(format!(
-                "its leader returned no data for offset {before}"
-            ))));
-        }
-        // The next fetch reuses the memory of this response.
-        buffer = fetched.into_frame();
+    let mut reader = RangeReader::new(&connection, led.fetch_from(offsets.start), offsets.end);
+    while let Some(batch) = reader
+        .next_batch()
+        .await
+        .map_err(|error| failed(error.into()))?
+    {
+        take(&batch)?;
     }
     Ok(())
 }

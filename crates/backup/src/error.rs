@@ -3,6 +3,7 @@
 use std::fmt::{self, Display};
 use std::sync::Arc;
 
+use klamm_client::unstable::ReadError;
 use klamm_client::{AdminError, ErrorCode, Refusal, RequestError};
 
 /// The reason why a backup, a restore or a check has stopped.
@@ -162,6 +163,16 @@ impl From<Refusal> for ClusterError {
 impl From<RequestError> for ClusterError {
     fn from(error: RequestError) -> Self {
         AdminError::Request(error).into()
+    }
+}
+
+impl From<ReadError> for ClusterError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Request(error) => error.into(),
+            ReadError::Refused(code) => Self::of_leader(code),
+            ReadError::Damaged(_) | ReadError::NoData { .. } => Self::not_ready(error),
+        }
     }
 }
 

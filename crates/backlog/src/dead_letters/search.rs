@@ -5,16 +5,16 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 
-use klamm_client::unstable::{FetchFrom, fetch_one};
+use klamm_client::unstable::{FetchFrom, RangeReader, ReadError};
 use klamm_client::{
     AclOperation, Admin, ErrorCode, IsolationLevel, OffsetSpec, Refusal, Topic, TopicPartition,
     Uuid,
 };
-use klamm_records::{DecompressLimits, RecordError, batches};
+use klamm_records::{DecompressLimits, RecordError};
 
 use super::{LetterId, Origin};
 use crate::offsets::look_up;
-use crate::topics::{ANY_LEADER_EPOCH, FETCH_BYTES, find_topic};
+use crate::topics::{ANY_LEADER_EPOCH, find_topic};
 use crate::{Error, Operation};
 
 /// A search for the copies of some dead-letter records.
@@ -171,7 +171,7 @@ impl CopySearch {
     async fn read(
         &self,
         admin: &Admin,
-        mut range: SearchRange,
+        range: SearchRange,
         bounds: SearchBounds,
         found: &mut OnCopy<'_>,
     ) -> Result<bool, Error> {
@@ -188,49 +188,49 @@ impl CopySearch {
         let mut limits = DecompressLimits::default();
         limits.batch_bytes_max = limits.batch_bytes_max.min(bounds.batch_bytes_max);
 
-        let mut is_complete = true;
-        while !range.offsets.is_empty() {
-            let leader = range
-                .leader
-                .ok_or_else(|| rejected(ErrorCode::LEADER_NOT_AVAILABLE))?;
-            let connection = admin.connection(Some(leader)).await?;
-            let from = FetchFrom {
-                name: partition,
-                topic_id: range.topic_id,
-                leader_epoch: ANY_LEADER_EPOCH,
-                offset: range.offsets.start,
-            };
-            let fetched = fetch_one(&connection, from, FETCH_BYTES, /* max_wait_ms */ 0).await?;
-            let bytes = fetched.map_err(rejected)?.bytes;
+        if range.offsets.is_empty() {
+            return Ok(true);
+        }
+        let leader = range
+            .leader
+            .ok_or_else(|| rejected(ErrorCode::LEADER_NOT_AVAILABLE))?;
+        let connection = admin.connection(Some(leader)).await?;
+        let from = FetchFrom {
+            name: partition,
+            topic_id: range.topic_id,
+            leader_epoch: ANY_LEADER_EPOCH,
+            offset: range.offsets.start,
+        };
+        let failed = |error| match error {
+            ReadError::Request(error) => error.into(),
+            ReadError::Refused(code) => rejected(code),
+            ReadError::Damaged(_) => rejected(ErrorCode::CORRUPT_MESSAGE),
+            ReadError::NoData { .. } => rejected(ErrorCode::OFFSET_NOT_AVAILABLE),
+        };
 
-            // Apache Kafka may cut the last batch short.
-            for batch in batches(&bytes).map_while(Result::ok) {
-                range.offsets.start = batch.header().next_offset();
-                let mut search = || {
-                    let mut records = batch.records(limits)?;
-                    while let Some(record) = records.next_record()? {
-                        if let Some(letter) =
-                            LetterId::of_copy(&record).and_then(|id| self.letters.get(&id))
-                        {
-                            let copy = FoundCopy {
-                                partition: partition.partition,
-                                offset: record.offset,
-                                timestamp_ms: record.timestamp,
-                            };
-                            found(letter, copy);
-                        }
+        let mut is_complete = true;
+        let mut reader = RangeReader::new(&connection, from, range.offsets.end);
+        while let Some(batch) = reader.next_batch().await.map_err(failed)? {
+            let mut search = || {
+                let mut records = batch.records(limits)?;
+                while let Some(record) = records.next_record()? {
+                    if let Some(letter) =
+                        LetterId::of_copy(&record).and_then(|id| self.letters.get(&id))
+                    {
+                        let copy = FoundCopy {
+                            partition: partition.partition,
+                            offset: record.offset,
+                            timestamp_ms: record.timestamp,
+                        };
+                        found(letter, copy);
                     }
-                    Ok::<_, RecordError>(())
-                };
-                match search() {
-                    Ok(()) => {}
-                    Err(RecordError::BatchTooLarge { .. }) => is_complete = false,
-                    Err(_) => return Err(rejected(ErrorCode::CORRUPT_MESSAGE)),
                 }
-            }
-            // A leader that is throttling sends no batch, which must not pass for the end.
-            if range.offsets.start <= from.offset {
-                return Err(rejected(ErrorCode::OFFSET_NOT_AVAILABLE));
+                Ok::<_, RecordError>(())
+            };
+            match search() {
+                Ok(()) => {}
+                Err(RecordError::BatchTooLarge { .. }) => is_complete = false,
+                Err(_) => return Err(rejected(ErrorCode::CORRUPT_MESSAGE)),
             }
         }
         Ok(is_complete)

@@ -9,9 +9,12 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_client::unstable::{Fetch, Fetched, FetchedPartition, nearby_replica};
+use klamm_client::unstable::{
+    Fetch, Fetched, FetchedPartition, Replica, ReplicaChoice, nearby_replica,
+};
 use klamm_client::{Admin, BrokerConnection, ErrorCode};
 use klamm_exact::Bandwidth;
 use parking_lot::Mutex;
@@ -22,11 +25,11 @@ use tokio::time::{Instant, sleep};
 use super::cursor::{Cursor, FetchOutcome, Ids};
 use crate::format::{Extent, Pack};
 use crate::limits::{
-    CATALOG_EXTENTS_MAX, FETCH_BYTES, FETCH_OFFSETS_MAX, FETCH_PARTITIONS_MAX,
+    CATALOG_EXTENTS_MAX, FETCH_BYTES, FETCH_OFFSETS_MAX, FETCH_PARTITIONS_MAX, FETCH_WAIT_MS,
     FETCHES_IN_MEMORY_MAX, FOLLOWER_PATIENCE, LEADER_PATIENCE, RECORDS_PATIENCE, RETRY_PAUSE_MIN,
 };
 use crate::store::{Store, joined};
-use crate::{ClusterError, Error, cluster};
+use crate::{ClusterError, Error};
 
 /// Room in a frame for the answer's own fields.
 const FRAME_HEAD_BYTES: usize = 256 << 10;
@@ -40,16 +43,7 @@ pub(super) struct Task {
     stalled_since: Option<Instant>,
     /// Whether it waits for fresh metadata.
     pub(super) has_failed: bool,
-    /// A follower may lag or lack what its leader has, so the leader is read after any failure in this round.
-    needs_leader: bool,
-}
-
-/// The broker that a lane reads.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Source {
-    broker_id: i32,
-    /// The backup's `client.rack` if the broker is there, or else nothing.
-    rack: String,
+    replicas: ReplicaChoice,
 }
 
 /// The state that the lanes of a slice share.
@@ -85,28 +79,25 @@ impl Task {
             class,
             stalled_since: None,
             has_failed: false,
-            needs_leader: false,
+            // A task lasts for one round, so the next round tries the nearby replica again.
+            replicas: ReplicaChoice::new(Duration::MAX),
         }
     }
 
     /// Returns the replica in the backup's rack, or else the leader; `None` if there is no leader.
-    pub(super) fn source(&self, admin: &Admin) -> Option<Source> {
-        let leader = Source {
-            broker_id: self.cursor.led.leader?,
-            rack: String::new(),
-        };
-        let nearby = nearby_replica(admin, &self.cursor.led.name).filter(|_| !self.needs_leader);
-        Some(nearby.map_or(leader, |nearby| Source {
-            broker_id: nearby.broker_id,
-            rack: nearby.rack,
-        }))
+    pub(super) fn source(&mut self, admin: &Admin) -> Option<Replica> {
+        let led = &self.cursor.led;
+        Some(
+            self.replicas
+                .choose(led.leader?, nearby_replica(admin, &led.name)),
+        )
     }
 
     /// Notes a failure, and gives up on the partition for this round once it has failed for
     /// [`LEADER_PATIENCE`].
     pub(super) fn fail(&mut self, reason: String) {
         self.has_failed = true;
-        self.needs_leader = true;
+        self.replicas.failed();
         if self
             .stalled_since
             .get_or_insert_with(Instant::now)
@@ -126,7 +117,7 @@ impl Slice<'_> {
     /// Returns the objects that were written, once all of them are stored. Only the store's failure is an error.
     pub(super) async fn copy(
         &self,
-        source: Source,
+        source: Replica,
         mut tasks: VecDeque<&mut Task>,
     ) -> Result<Vec<Pack>, Error> {
         let mut packs = Vec::new();
@@ -188,7 +179,7 @@ impl Slice<'_> {
     async fn fetch(
         &self,
         connection: &BrokerConnection,
-        source: &Source,
+        source: &Replica,
         tasks: &mut [&mut Task],
     ) -> Result<(Vec<Extent>, Vec<Bytes>), Error> {
         self.bandwidth.ready().await;
@@ -203,17 +194,21 @@ impl Slice<'_> {
             .bandwidth
             .bytes_per_second()
             .map_or(FETCH_BYTES, |rate| rate as usize);
-        let fetch = cluster::fetch(
-            tasks
-                .iter()
-                .map(|task| (&task.cursor.led, task.cursor.fetch_offset())),
-            bytes_max,
-        );
+        let positions = tasks
+            .iter()
+            .map(|task| task.cursor.led.fetch_from(task.cursor.fetch_offset()));
         let fetch = Fetch {
             rack: &source.rack,
-            ..fetch
+            ..Fetch::new(
+                positions.collect(),
+                bytes_max.min(FETCH_BYTES) as i32,
+                FETCH_WAIT_MS,
+            )
         };
-        let fetched = fetch.send(connection, buffer).await?;
+        let fetched = fetch
+            .read(connection, buffer)
+            .await
+            .map_err(ClusterError::from)?;
 
         self.bandwidth.spend(
             fetched
@@ -222,10 +217,6 @@ impl Slice<'_> {
                 .map(|partition| partition.batches.len())
                 .sum(),
         );
-        fetched
-            .error_code
-            .check()
-            .map_err(ClusterError::of_leader)?;
 
         let answers = fetched.in_order_of(&fetch);
         let (taken, has_moved) = self.take(&fetched, answers, tasks);

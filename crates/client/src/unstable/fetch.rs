@@ -6,6 +6,7 @@ use std::ops::Range;
 use klamm_protocol::messages::FetchRequest;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::{ErrorCode, Uuid};
+use klamm_records::BatchError;
 
 use crate::{BrokerConnection, RequestError, TopicPartition};
 
@@ -95,6 +96,26 @@ pub struct Batches {
     pub high_watermark: i64,
 }
 
+/// Why batches cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// The request has failed.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    /// The broker has rejected the fetch, or its only partition.
+    #[error("the broker returned {0}")]
+    Refused(ErrorCode),
+    /// The response has bytes that are no batch.
+    #[error("a fetched batch is damaged: {0}")]
+    Damaged(#[from] BatchError),
+    /// The response has no batch, although the partition has more.
+    #[error("the leader returned no data for offset {offset}")]
+    NoData {
+        /// The offset that was requested.
+        offset: i64,
+    },
+}
+
 impl<'a> Fetch<'a> {
     /// Returns a fetch without a session.
     pub fn new(partitions: Vec<FetchFrom<'a>>, max_bytes: i32, max_wait_ms: i32) -> Self {
@@ -157,6 +178,17 @@ impl<'a> Fetch<'a> {
             session_id,
             partitions,
         })
+    }
+
+    /// Like [`Self::send`], but fails if the fetch is rejected as a whole.
+    pub async fn read(
+        &self,
+        broker: &BrokerConnection,
+        buffer: Vec<u8>,
+    ) -> Result<Fetched, ReadError> {
+        let fetched = self.send(broker, buffer).await?;
+        fetched.error_code.check().map_err(ReadError::Refused)?;
+        Ok(fetched)
     }
 
     fn request(&self) -> FetchRequest<'static> {

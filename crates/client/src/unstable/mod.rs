@@ -9,6 +9,7 @@ mod extensions;
 mod fetch;
 mod nearby;
 mod produce;
+mod range;
 mod streams;
 
 pub use self::bounds::{Bound, LedPartition, list_bounds, list_ranges};
@@ -18,10 +19,11 @@ pub use self::extensions::{
     mirror_commit, offers,
 };
 pub use self::fetch::{
-    AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one,
+    AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, ReadError, fetch_one,
 };
-pub use self::nearby::{Nearby, nearby_replica};
+pub use self::nearby::{Replica, ReplicaChoice, nearby_replica};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};
+pub use self::range::RangeReader;
 pub use self::streams::{last_committed, members_tags};
 pub use crate::admin::acls::{Grants, grants_on_names};
 pub use crate::admin::topics::try_creation;

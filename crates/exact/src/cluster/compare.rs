@@ -7,11 +7,12 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use klamm_client::BrokerConnection;
+use klamm_client::unstable::RangeReader;
 use klamm_records::{AnyBatch, BatchHeader, DecompressLimits, RecordError};
 
 use super::site::{PartitionView, Site};
 use crate::error::{Context, Error};
-use crate::limits::{COMPARED_OFFSETS, FETCH_BYTES_MAX, FETCH_BYTES_MIN};
+use crate::limits::COMPARED_OFFSETS;
 
 /// A partition's log on its leader.
 pub(crate) struct RemoteLog<'a> {
@@ -19,6 +20,17 @@ pub(crate) struct RemoteLog<'a> {
     pub(crate) leader: &'a BrokerConnection,
     pub(crate) view: &'a PartitionView,
     pub(crate) offsets: Range<i64>,
+}
+
+impl<'a> RemoteLog<'a> {
+    /// Returns a reader of the batches that hold these offsets.
+    pub(crate) fn reader(&self, offsets: Range<i64>) -> RangeReader<'a> {
+        RangeReader::new(
+            self.leader,
+            self.view.fetch_from(offsets.start),
+            offsets.end,
+        )
+    }
 }
 
 /// Whether the copy's end contradicts the source. Read the source's offsets after the copy's: another mirror
@@ -58,11 +70,14 @@ struct Scan {
 async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Result<Scan, Error> {
     let Range { start, end } = overlap(source, copy);
     let offsets = start.max(end - count)..end;
-    let mut ours = Reader::new(copy, offsets.clone());
-    let mut theirs = Reader::new(source, offsets);
+    let mut ours = copy.reader(offsets.clone());
+    let mut theirs = source.reader(offsets);
 
     let mut scan = Scan::default();
-    while let (Some(our), Some(their)) = (ours.peek().await?, theirs.peek().await?) {
+    while let (Some(our), Some(their)) = (
+        copy.site.explain(ours.peek().await)?,
+        source.site.explain(theirs.peek().await)?,
+    ) {
         let order = our.last_offset().cmp(&their.last_offset());
         match are_same(&our, &their).context("a compared batch is damaged")? {
             Some(true) => scan.same_until = Some(our.last_offset() + 1),
@@ -150,55 +165,6 @@ fn have_same_records(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>,
         }
     }
     Ok(verdict)
-}
-
-/// Reads the batches that hold a range of offsets.
-pub(crate) struct Reader<'a> {
-    log: &'a RemoteLog<'a>,
-    left: Range<i64>,
-    bytes: Vec<u8>,
-    position: usize,
-    fetch_bytes: i32,
-}
-
-impl<'a> Reader<'a> {
-    pub(crate) fn new(log: &'a RemoteLog<'a>, left: Range<i64>) -> Self {
-        Self {
-            log,
-            left,
-            bytes: Vec::new(),
-            position: 0,
-            fetch_bytes: FETCH_BYTES_MIN,
-        }
-    }
-
-    pub(crate) async fn peek(&mut self) -> Result<Option<AnyBatch<'_>>, Error> {
-        if self.left.is_empty() {
-            return Ok(None);
-        }
-        if self.position == self.bytes.len() {
-            let RemoteLog {
-                site, leader, view, ..
-            } = self.log;
-            self.bytes = site
-                .read(leader, view, self.left.start, self.fetch_bytes)
-                .await?;
-            self.position = 0;
-            self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES_MAX);
-        }
-
-        // An empty answer below the high watermark must not pass for agreement.
-        AnyBatch::parse(&self.bytes[self.position..])
-            .map(Some)
-            .map_err(|_| self.log.site.silent())
-    }
-
-    pub(crate) fn advance(&mut self) {
-        if let Ok(batch) = AnyBatch::parse(&self.bytes[self.position..]) {
-            self.left.start = batch.last_offset().saturating_add(1);
-            self.position += batch.bytes().len();
-        }
-    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 pub(crate) use klamm_client::unstable::Bound;
 use klamm_client::unstable::{
-    FetchFrom, LedPartition, SentWrites, Write, fetch_one, list_bounds, list_ranges,
+    FetchFrom, LedPartition, ReadError, SentWrites, Write, list_bounds, list_ranges,
     send_mirror_writes,
 };
 use klamm_client::{BrokerConnection, TopicPartition};
@@ -15,10 +15,8 @@ use klamm_protocol::messages::describe_producers_request::TopicRequest;
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::{Compression, MirrorAction, MirrorWrite};
 
-use super::batches;
 use super::site::{Answers, PartitionView, Site, all_of};
 use crate::error::{Context, Error};
-use crate::limits::FETCH_WAIT_MS;
 
 /// An answer for each partition, unless the request failed as a whole.
 pub(crate) type Each<T> = Result<Vec<Result<T, Error>>, Error>;
@@ -60,20 +58,13 @@ impl Site {
         outcomes.into_iter().map(explain).collect()
     }
 
-    /// Returns whole batches from the one that holds `offset` on; none at the high watermark.
-    pub(crate) async fn read(
-        &self,
-        leader: &BrokerConnection,
-        view: &PartitionView,
-        offset: i64,
-        max_bytes: i32,
-    ) -> Result<Vec<u8>, Error> {
-        let fetched = fetch_one(leader, view.fetch_from(offset), max_bytes, FETCH_WAIT_MS).await;
-        let bytes = fetched
-            .context(self.name())?
-            .map_err(|code| self.refusal(code))?
-            .bytes;
-        Ok(batches::Run::of(&bytes)?.map_or_else(Vec::new, |run| run.bytes.to_vec()))
+    /// Adds this cluster's name to the error of a read.
+    pub(crate) fn explain<T>(&self, read: Result<T, ReadError>) -> Result<T, Error> {
+        match read {
+            Err(ReadError::Refused(code)) => Err(self.refusal(code)),
+            Err(ReadError::Request(error)) => Err(error).context(self.name()),
+            other => other.context(self.name()),
+        }
     }
 
     pub(crate) async fn producers(

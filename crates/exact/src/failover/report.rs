@@ -10,12 +10,12 @@ use std::ops::Range;
 
 use futures_util::future::LocalBoxFuture;
 use klamm_client::TopicPartition;
+use klamm_client::unstable::RangeReader;
 use klamm_metadata::mirror_progress::{RecordedProgress, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 
 use super::tail::has_records;
 use crate::Mirror;
-use crate::cluster::batches::Run;
 use crate::cluster::compare::RemoteLog;
 use crate::cluster::groups::Group;
 use crate::cluster::requests::Bound;
@@ -386,12 +386,9 @@ impl Mirror {
 
     /// Returns the age of the source's batch at an offset.
     async fn age_ms(&self, view: &PartitionView, offset: i64) -> Option<i64> {
-        let bytes = self
-            .source
-            .read(&self.source.leader_of(view).await.ok()?, view, offset, 1)
-            .await
-            .ok()?;
-        let timestamp = Run::of(&bytes).ok()??.max_timestamp;
+        let leader = self.source.leader_of(view).await.ok()?;
+        let mut reader = RangeReader::new(&leader, view.fetch_from(offset), offset + 1);
+        let timestamp = reader.peek().await.ok()??.max_timestamp();
         (timestamp >= 0).then(|| (self.now_ms() - timestamp).max(0))
     }
 

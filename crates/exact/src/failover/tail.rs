@@ -19,7 +19,6 @@ use crate::cluster::compare::{RemoteLog, common_end};
 use crate::cluster::site::describe;
 use crate::cluster::site::{PartitionView, TopicView};
 use crate::error::{Context, Error};
-use crate::limits::FETCH_BYTES_MAX;
 use crate::plan::{Pair, Surveys};
 use crate::progress::Route;
 use crate::sync::offsets::Ends;
@@ -248,19 +247,10 @@ impl Mirror {
             .await?
             .end;
 
-        while end_offset < tail.offsets.end {
-            let bytes = tail
-                .site
-                .read(
-                    tail.leader,
-                    tail.view,
-                    end_offset.max(tail.offsets.start),
-                    FETCH_BYTES_MAX,
-                )
-                .await?;
-            // The tail has more, so a read without a whole batch is an error. `after` fills a gap between
-            // `end_offset` and the first batch with empty batches.
-            let batches = Run::of(&bytes)?
+        let mut reader = tail.reader(end_offset.max(tail.offsets.start)..tail.offsets.end);
+        while let Some(bytes) = tail.site.explain(reader.next_batches().await)? {
+            // `after` fills a gap between `end_offset` and the first batch with empty batches.
+            let batches = Run::of(bytes)?
                 .ok_or_else(|| tail.site.silent())?
                 .after(end_offset, /* transactions to abort */ &[]);
             // The first append makes the log start where the tail does.
@@ -308,17 +298,11 @@ impl Mirror {
 
 /// Whether a log has more than markers and empty batches.
 pub(crate) async fn has_records(log: &RemoteLog<'_>) -> Result<bool, Error> {
-    let mut offset = log.offsets.start;
-    while offset < log.offsets.end {
-        let bytes = log
-            .site
-            .read(log.leader, log.view, offset, FETCH_BYTES_MAX)
-            .await?;
-        let run = Run::of(&bytes)?.ok_or_else(|| log.site.silent())?;
-        if run.records > 0 {
+    let mut reader = log.reader(log.offsets.clone());
+    while let Some(bytes) = log.site.explain(reader.next_batches().await)? {
+        if Run::of(bytes)?.is_some_and(|run| run.records > 0) {
             return Ok(true);
         }
-        offset = run.end_offset;
     }
     Ok(false)
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use klamm_client::BrokerConnection;
-use klamm_client::unstable::{Fetch, Nearby, SentWrites, nearby_replica};
+use klamm_client::unstable::{Fetch, Replica, SentWrites, nearby_replica};
 use tokio::sync::{SemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
@@ -42,7 +42,7 @@ use crate::progress::{AppendStats, Route, Sighting};
 struct Brokers {
     source_leader: Option<i32>,
     target_leader: Option<i32>,
-    nearby: Option<Nearby>,
+    nearby: Option<Replica>,
 }
 
 /// The running lanes. Dropping it ends them.
@@ -188,8 +188,9 @@ impl<'m> Lane<'m> {
             lane.seen = Sighting::at(mirror.now_ms());
             let cursors = lane.align(&due).await?;
             if !cursors.is_empty() {
+                let leader_id = mirror.source.known_leader(&routes[0].source)?;
                 let (connection, rack) = reader
-                    .choose(&mirror.source, (routes[0].source.leader, &lane.source))
+                    .choose(&mirror.source, (leader_id, &lane.source))
                     .await;
                 let session = FetchSession::new(cursors, reader.session_id, removals);
                 for route in session.routes() {

@@ -6,7 +6,7 @@
 use std::future::pending;
 
 use klamm_client::BrokerConnection;
-use klamm_client::unstable::Nearby;
+use klamm_client::unstable::{Replica, ReplicaChoice};
 use tokio::time::{Instant, sleep_until};
 
 use super::spread::Spares;
@@ -15,9 +15,10 @@ use crate::limits::{FOLLOWER_GRACE, FOLLOWER_PAUSE, FOLLOWER_SESSION};
 
 /// The choice of one lane, which outlasts its sessions.
 pub(crate) struct Reader {
-    nearby: Option<Nearby>,
-    /// A follower may lag or lack what its leader has, so the leader is read for a while after any failure.
-    leader_until: Option<Instant>,
+    nearby: Option<Replica>,
+    choice: ReplicaChoice,
+    /// The broker that was chosen last.
+    chosen: Option<Replica>,
     /// The end of the present session, if it reads a follower.
     follower_until: Option<Instant>,
     /// The fetch session at the broker that was read last, or 0.
@@ -26,10 +27,11 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn new(nearby: Option<Nearby>) -> Self {
+    pub(crate) fn new(nearby: Option<Replica>) -> Self {
         Self {
             nearby,
-            leader_until: None,
+            choice: ReplicaChoice::new(FOLLOWER_PAUSE),
+            chosen: None,
             follower_until: None,
             session_id: 0,
             spares: Spares::new(),
@@ -40,33 +42,23 @@ impl Reader {
     pub(crate) async fn choose(
         &mut self,
         source: &Site,
-        (leader_id, leader): (Option<i32>, &BrokerConnection),
+        (leader_id, leader): (i32, &BrokerConnection),
     ) -> (BrokerConnection, String) {
         self.follower_until = None;
-        // Once the pause after a failure is over, the leader's fetch session is forgotten, since another broker may
-        // be read next.
-        if self
-            .leader_until
-            .take_if(|until| *until <= Instant::now())
-            .is_some()
-        {
+        let replica = self.choice.choose(leader_id, self.nearby.clone());
+        // A fetch session is unknown to other brokers.
+        if self.chosen.replace(replica.clone()).as_ref() != Some(&replica) {
             self.session_id = 0;
         }
-
-        // A fetch without a rack keeps the leader from redirecting it to a follower.
-        let nearby = match &self.nearby {
-            Some(nearby) if self.leader_until.is_none() => nearby.clone(),
-            _ => return (leader.clone(), String::new()),
-        };
-        if Some(nearby.broker_id) == leader_id {
-            return (leader.clone(), nearby.rack);
+        if replica.broker_id == leader_id {
+            return (leader.clone(), replica.rack);
         }
 
-        match source.admin.dedicated_connection(nearby.broker_id).await {
+        match source.admin.dedicated_connection(replica.broker_id).await {
             Ok(follower) => {
                 // A follower's end may be outdated. The session is limited, since each new one asks the leader.
                 self.follower_until = Some(Instant::now() + FOLLOWER_SESSION);
-                (follower, nearby.rack)
+                (follower, replica.rack)
             }
             Err(error) => {
                 tracing::info!(
@@ -74,6 +66,8 @@ impl Reader {
                     source.name()
                 );
                 self.failed();
+                self.chosen = Some(self.choice.choose(leader_id, /* nearby */ None));
+                self.session_id = 0;
                 (leader.clone(), String::new())
             }
         }
@@ -81,9 +75,8 @@ impl Reader {
 
     /// Notes that a fetch, or a partition in it, has failed.
     pub(crate) fn failed(&mut self) {
-        if self.nearby.is_some() && self.leader_until.is_none() {
-            self.leader_until = Some(Instant::now() + FOLLOWER_PAUSE);
-            self.session_id = 0;
+        if self.nearby.is_some() {
+            self.choice.failed();
         }
     }
 
@@ -101,6 +94,6 @@ impl Reader {
 
     /// Returns when the session has to end, so that the follower is tried again or checked.
     pub(crate) fn session_end(&self) -> Option<Instant> {
-        self.leader_until.or(self.follower_until)
+        self.choice.retry_at().or(self.follower_until)
     }
 }

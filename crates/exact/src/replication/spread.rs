@@ -12,7 +12,7 @@ use super::fetch_session::{FetchSession, Purpose};
 use super::window::Plan;
 use crate::Mirror;
 use crate::cluster::site::Site;
-use crate::error::{Context, Error};
+use crate::error::Error;
 use crate::limits::{SPARE_CONNECTION_IDLE, SPREAD_FETCHES_MAX};
 
 /// The answer to one fetch of a round.
@@ -124,8 +124,6 @@ pub(crate) async fn ask(
     fetch: Fetch<'_>,
     purpose: Purpose,
 ) -> Result<Answer, Error> {
-    let fetched = fetch.send(connection, Vec::new()).await;
-    let fetched = fetched.context(source.name())?;
-    source.check(fetched.error_code)?;
+    let fetched = source.explain(fetch.read(connection, Vec::new()).await)?;
     Ok(Answer { fetched, purpose })
 }

@@ -20,7 +20,7 @@ use klamm_client::TopicPartition;
 use klamm_records::AnyBatch;
 
 use self::leftovers::{InSource, Leftovers};
-use crate::cluster::compare::{Reader, RemoteLog, are_same};
+use crate::cluster::compare::{RemoteLog, are_same};
 use crate::cluster::requests::Bound;
 use crate::cluster::site::describe;
 use crate::cluster::site::{PartitionView, all_of};
@@ -266,9 +266,10 @@ impl Mirror {
             };
             // That is no difference if even the newest of them has expired: the source's retention only came first.
             let is_young = |batch: AnyBatch<'_>| batch.max_timestamp() > cleaning.expired_until_ms;
-            if Reader::new(&log, newest)
-                .peek()
-                .await?
+            let mut reader = log.reader(newest);
+            if self
+                .target
+                .explain(reader.peek().await)?
                 .is_some_and(is_young)
             {
                 let first = erased.start;
@@ -295,13 +296,13 @@ impl Mirror {
             offsets: start.max(copied.start)..copied.end,
         };
 
-        let mut theirs = Reader::new(&source, source.offsets.clone());
-        let mut ours = Reader::new(&copy, copy.offsets.clone());
-        while let Some(their) = theirs.peek().await?
+        let mut theirs = source.reader(source.offsets.clone());
+        let mut ours = copy.reader(copy.offsets.clone());
+        while let Some(their) = self.source.explain(theirs.peek().await)?
             && walk.result.differences.is_empty()
         {
             match walk
-                .step(&their, ours.peek().await?.as_ref())
+                .step(&their, self.target.explain(ours.peek().await)?.as_ref())
                 .context("a compared batch is damaged")?
             {
                 FinishedSides::Source => theirs.advance(),
@@ -318,7 +319,7 @@ impl Mirror {
             // promotion, since the copy then has records of its own where the source has only markers.
             let is_copied =
                 |our: &AnyBatch<'_>| cleaning.is_mirrored && our.last_offset() < offsets.end;
-            while let Some(our) = ours.peek().await?.filter(is_copied) {
+            while let Some(our) = self.target.explain(ours.peek().await)?.filter(is_copied) {
                 walk.leftovers
                     .take(&our, InSource::Nothing)
                     .context("a compared batch is damaged")?;
