@@ -111,22 +111,30 @@ pub(crate) async fn stdout_closed() {
 /// Waits until the reader of a pipe has taken all that was flushed to standard output, but not beyond the deadline.
 /// Fails if the reader closes the pipe first. It returns at once for other outputs, and on systems that do not tell.
 pub(crate) async fn stdout_taken(deadline: Instant) -> Result<(), Failure> {
-    let stat = rustix::fs::fstat(io::stdout());
-    if !stat.is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo) {
+    if !is_stdout_pipe() {
         return Ok(());
     }
 
-    let is_taken = || !matches!(rustix::io::ioctl_fionread(io::stdout()), Ok(1..));
     let began = Instant::now();
-    while !is_taken() && Instant::now() < deadline {
+    while is_stdout_unread() && Instant::now() < deadline {
         // Nothing signals an empty pipe. A quick reader needs far less than a timer's shortest wait.
         if began.elapsed() < PIPE_POLL_INTERVAL {
             std::thread::yield_now();
-        } else if timeout(PIPE_POLL_INTERVAL, stdout_closed()).await.is_ok() && !is_taken() {
+        } else if timeout(PIPE_POLL_INTERVAL, stdout_closed()).await.is_ok() && is_stdout_unread() {
             return Err(Failure::OutputClosed);
         }
     }
     Ok(())
+}
+
+pub(crate) fn is_stdout_pipe() -> bool {
+    let stat = rustix::fs::fstat(io::stdout());
+    stat.is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo)
+}
+
+/// Whether standard output, if it is a pipe, has bytes that its reader has not taken.
+pub(crate) fn is_stdout_unread() -> bool {
+    matches!(rustix::io::ioctl_fionread(io::stdout()), Ok(1..))
 }
 
 impl Write for Output {

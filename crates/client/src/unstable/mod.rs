@@ -30,6 +30,7 @@ pub use crate::admin::topics::try_creation;
 pub use crate::any_error::of_code as kind_of_code;
 pub use crate::connection::own_broker::note_own_listener;
 pub use crate::connection::traffic::{ClientKind, Traffic};
+pub use crate::consumer::share::limit_acquired_records;
 pub use crate::consumer::split_batch;
 pub use crate::group::topic_ids::TopicIds;
 pub use crate::run::dead_letters::is_incomplete_dead_letter;

@@ -31,6 +31,16 @@ fn json_of(broker: &Broker, line: &str) -> Value {
     serde_json::from_str(&broker.out(&words(&format!("{line} --json")))).unwrap()
 }
 
+/// Does what `klamm consume jobs --share jobs | head -1` does, for a job of one digit.
+fn read_one_job(broker: &Broker) -> [u8; 2] {
+    let mut consume = command(&["consume", "jobs", "--share", "jobs", "-b", &broker.address]);
+    let mut worker = Process::spawn(consume.stdout(Stdio::piped())).unwrap();
+    let mut line = [0; 2];
+    worker.stdout.take().unwrap().read_exact(&mut line).unwrap();
+    assert!(worker.wait().unwrap().success());
+    line
+}
+
 /// Writes a dead letter as a broker does. Its timestamp is 5.
 fn write_letter(broker: &Broker, value: &str, more_headers: &str) {
     let origin =
@@ -81,12 +91,7 @@ fn a_closed_pipe_takes_only_the_jobs_that_were_read_and_a_peek_takes_none() {
         [&json!("1"), &json!(0)]
     );
 
-    let mut consume = command(&["consume", "jobs", "--share", "jobs", "-b", &broker.address]);
-    let mut worker = Process::spawn(consume.stdout(Stdio::piped())).unwrap();
-    let mut line = [0; 2];
-    worker.stdout.take().unwrap().read_exact(&mut line).unwrap();
-    assert_eq!(&line, b"0\n");
-    assert!(worker.wait().unwrap().success());
+    assert_eq!(&read_one_job(&broker), b"0\n");
 
     let described = json_of(&broker, "queue describe jobs");
     assert_eq!(
@@ -94,13 +99,44 @@ fn a_closed_pipe_takes_only_the_jobs_that_were_read_and_a_peek_takes_none() {
         [0, 99],
         "{described}"
     );
-    let next = json_of(&broker, "queue peek jobs -n 1");
-    assert_eq!([&next[0]["offset"], &next[0]["deliveries"]], [1, 1]);
+    // A reader that is slow to exit costs only the next job a delivery.
+    let next = json_of(&broker, "queue peek jobs -n 2");
+    assert_eq!([&next[0]["offset"], &next[1]["deliveries"]], [1, 0]);
     assert_eq!(
         broker.out(&words("consume jobs --share jobs -n 99")),
         jobs[2..]
     );
     assert_eq!(json_of(&broker, "queue peek jobs"), json!([]));
+}
+
+#[test]
+fn jobs_that_were_never_printed_keep_their_deliveries() {
+    let (broker, _data) = with_queue();
+    broker.out(&words(
+        "config set --group jobs share.delivery.count.limit=2",
+    ));
+    let jobs = String::from_iter((0..300).map(|number| format!("{number}\n")));
+    broker.out_with_input(&words("produce jobs"), jobs.as_bytes());
+
+    let mut printed = Vec::new();
+    for _ in 0..3 {
+        printed.extend(read_one_job(&broker));
+    }
+    // The last count is reached with fetches of several jobs.
+    for count in [2, 2, 2, 200] {
+        let line = format!("consume jobs --share jobs --timeout 20s -n {count}");
+        printed.extend(broker.out(&words(&line)).bytes());
+    }
+    let next = json_of(&broker, "queue peek jobs -n 1");
+    assert_eq!([&next[0]["offset"], &next[0]["deliveries"]], [209, 0]);
+
+    printed.extend(
+        broker
+            .out(&words("consume jobs --share jobs -n 91"))
+            .bytes(),
+    );
+    assert_eq!(String::from_utf8(printed).unwrap(), jobs);
+    assert_eq!(broker.out(&words("consume dlq.jobs -e")), "");
 }
 
 #[test]

@@ -13,6 +13,7 @@ pub(crate) mod record;
 pub(crate) mod schema;
 pub(crate) mod selection;
 mod share_reader;
+mod share_window;
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -117,7 +118,8 @@ struct RangeArgs {
     #[arg(short = 'e', long)]
     until_end: bool,
 
-    /// Stop before this offset or time, or at the current end if that comes first
+    /// Stop before this offset, or before each partition's first record at or after this time, or at the current end
+    /// if that comes first
     #[arg(long, value_name = "WHERE", value_parser = Position::parse_boundary)]
     until: Option<Boundary>,
 

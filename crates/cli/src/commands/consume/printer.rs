@@ -102,6 +102,11 @@ impl Printer {
         self.left != Some(0) && !self.selection.as_ref().is_some_and(Selection::is_spent)
     }
 
+    /// Returns how many records `--max-count` still allows.
+    pub(super) fn left(&self) -> Option<u64> {
+        self.left
+    }
+
     /// Writes the records before offset `end`, as far as they are wanted. Returns the offset at
     /// which to continue.
     pub(crate) async fn print(

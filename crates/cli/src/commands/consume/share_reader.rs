@@ -3,16 +3,18 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use klamm_client::unstable::limit_acquired_records;
 use klamm_client::{Acknowledgement, ConsumeError, ErrorCode, ShareConsumer, ShareRecords};
 use tokio::time::Instant;
 
 use crate::commands::consume::printer::Printer;
 use crate::commands::consume::reader::{failure, idle};
 use crate::commands::consume::record::{ConsumedRecord, damaged};
+use crate::commands::consume::share_window::ShareWindow;
 use crate::runtime::DELAY_NOTED;
 use crate::signals::asked_to_stop;
-use crate::terminal::failure::{Context, Failure};
-use crate::terminal::output::{stdout_closed, stdout_taken};
+use crate::terminal::failure::{Context, Failure, note};
+use crate::terminal::output::{is_stdout_pipe, is_stdout_unread, stdout_closed, stdout_taken};
 use crate::terminal::progress_line::ProgressLine;
 
 /// The longest wait of a failed member for its group.
@@ -20,6 +22,8 @@ const LEAVING_PATIENCE: Duration = Duration::from_secs(5);
 /// How long the records of one fetch wait for the reader of a pipe, in all. Their locks must not expire, and a parent
 /// process may read only after this one has exited.
 const READER_PATIENCE: Duration = Duration::from_secs(2);
+/// The time that the reader of a pipe gets to exit after a record, before the next one is acquired.
+const EXIT_GRACE: Duration = Duration::from_millis(5);
 
 /// Prints records, and accepts them once they are written out. Then it leaves the group.
 pub(super) async fn read(
@@ -52,8 +56,17 @@ async fn read_until_done(
     let mut closed = pin!(stdout_closed());
     let mut quiet_since = Instant::now();
     let mut waiting = ProgressLine::new(/* is_quiet_terminal */ true);
+    let mut window = ShareWindow::new(is_stdout_pipe());
+    let ends_by_itself = printer.left().is_some() || timeout.is_some();
 
     while printer.wants_more() {
+        if window.is_cautious() && tokio::time::timeout(EXIT_GRACE, &mut closed).await.is_ok() {
+            return Err(Failure::OutputClosed);
+        }
+        if let Some(records_max) = window.records_max(printer.left()) {
+            limit_acquired_records(consumer, records_max);
+        }
+
         // Signals come first, so that steady records cannot starve them. `idle` never ends without a timeout.
         let records = tokio::select! {
             biased;
@@ -66,7 +79,17 @@ async fn read_until_done(
         waiting.clear();
 
         match records {
-            Ok(records) => print(consumer, printer, &records).await?,
+            Ok(records) => {
+                // A parent process that reads only after this one has exited is waited for once, not for each fetch.
+                let is_read_later = ends_by_itself && is_stdout_unread();
+                let patience = if is_read_later {
+                    Duration::ZERO
+                } else {
+                    READER_PATIENCE
+                };
+                print(consumer, printer, &records, patience).await?;
+                window.note_printed(records.len(), redelivered(&records).next().is_some());
+            }
             // The record's lock has expired, or its partition has moved, so it is delivered again. A missing right does
             // not pass by itself, so it ends the command.
             Err(error @ ConsumeError::Partition { code, .. })
@@ -96,13 +119,14 @@ async fn print(
     consumer: &mut ShareConsumer,
     printer: &mut Printer,
     records: &ShareRecords,
+    patience: Duration,
 ) -> Result<(), Failure> {
     // The client accepts a record by default, which must not happen to those after a failure.
     for record in records.batches().iter().flatten().flatten() {
         consumer.acknowledge(record.offset, Acknowledgement::Release);
     }
 
-    let deadline = Instant::now() + READER_PATIENCE;
+    let deadline = Instant::now() + patience;
     for batch in records.batches() {
         for record in batch {
             if !printer.wants_more() {
@@ -112,12 +136,35 @@ async fn print(
             printer
                 .print_one(&ConsumedRecord::new(batch, &record))
                 .await?;
-            printer.flush()?;
 
             // A pipe takes thousands of records that `head -1` will never read.
-            stdout_taken(deadline).await?;
+            let taken = async {
+                printer.flush()?;
+                stdout_taken(deadline).await
+            };
+            taken
+                .await
+                .inspect_err(|_| warn_of_unread(records, record.offset))?;
             consumer.acknowledge(record.offset, Acknowledgement::Accept);
         }
     }
     Ok(())
+}
+
+/// Returns the offsets of the records that were delivered before.
+fn redelivered(records: &ShareRecords) -> impl Iterator<Item = i64> {
+    let offsets = records.iter().flatten().map(|record| record.offset);
+    offsets.filter(|offset| records.delivery_count(*offset) > 1)
+}
+
+/// Reports the unread records that may be on their last delivery. No delivery limit is below 2.
+fn warn_of_unread(records: &ShareRecords, first_unread: i64) {
+    for offset in redelivered(records).filter(|offset| *offset >= first_unread) {
+        note(&format!(
+            "warning: {}, offset {offset} was not read, and has used {} deliveries; if that is the group's limit, it \
+             is not delivered again",
+            records.partition(),
+            records.delivery_count(offset)
+        ));
+    }
 }

@@ -38,6 +38,11 @@ use crate::{RequestError, TopicPartition};
 
 /// The most records that one answer may hold.
 const RECORDS_MAX: i32 = 500;
+/// The acquire modes of KIP-1206: complete batches, or not a record more than requested.
+const BATCH_OPTIMIZED: i8 = 0;
+const RECORD_LIMIT: i8 = 1;
+/// The longest wait at one of several leaders that are fetched from in turn.
+const TURN_WAIT_MS_MAX: i32 = 100;
 
 /// What a member of a share group has done with a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +73,29 @@ struct DeliveredRecords {
     acknowledgements: BTreeMap<i64, Acknowledgement>,
 }
 
+/// The state of a member that must not hold more records than its application will finish. Any leader may fill a
+/// fetch, so only one is asked at a time.
+#[derive(Default)]
+struct RecordLimit {
+    records_max: i32,
+    last_node: Option<i32>,
+    /// The fetches since the last one that brought records.
+    empty_fetches: usize,
+}
+
+impl RecordLimit {
+    /// Returns how long the next fetch may wait. An idle leader must not delay one that has records.
+    fn wait_ms(&self, leaders: usize, configured_ms: i32) -> i32 {
+        if leaders <= 1 {
+            configured_ms
+        } else if self.empty_fetches < leaders {
+            0
+        } else {
+            configured_ms.min(TURN_WAIT_MS_MAX)
+        }
+    }
+}
+
 /// A leader's response.
 enum Answer {
     Fetched(Result<Response, RequestError>),
@@ -89,6 +117,7 @@ pub struct ShareConsumer {
     buffered: VecDeque<(i32, TopicIdPartition, ShareRecords)>,
     delivered: Option<DeliveredRecords>,
     errors: VecDeque<ConsumeError>,
+    limit: Option<RecordLimit>,
     wants_refresh: bool,
     retry_at: Instant,
 }
@@ -132,6 +161,7 @@ impl ShareConsumer {
             buffered: VecDeque::new(),
             delivered: None,
             errors: VecDeque::new(),
+            limit: None,
             wants_refresh: true,
             retry_at: Instant::now(),
         })
@@ -431,8 +461,13 @@ impl ShareConsumer {
             Instant::now() + Duration::from_millis(self.config.client.retry_backoff_max_ms);
     }
 
-    /// Starts a fetch from each leader that has no request in flight.
+    /// Starts a fetch from each leader that has no request in flight. With a record limit, only the next leader in turn
+    /// is asked.
     fn fetch(&mut self) {
+        if self.limit.is_some() && self.sessions.values().any(|session| session.is_busy) {
+            return;
+        }
+
         let metadata = self.cluster.metadata();
         // A leader with a session and no assigned partition is asked too, so that it forgets its
         // partitions.
@@ -447,7 +482,11 @@ impl ShareConsumer {
             }
         }
 
-        for (node, partition_ids) in wanted {
+        let leaders = wanted.values().filter(|ids| !ids.is_empty()).count();
+        let last_node = self.limit.as_ref().and_then(|limit| limit.last_node);
+        let next_in_turn =
+            wanted.split_off(&last_node.map_or(i32::MIN, |node| node.saturating_add(1)));
+        for (node, partition_ids) in next_in_turn.into_iter().chain(wanted) {
             let session = self.sessions.entry(node).or_default();
             if session.is_busy {
                 continue;
@@ -457,7 +496,7 @@ impl ShareConsumer {
                 continue;
             };
 
-            let request = ShareFetchRequest {
+            let mut request = ShareFetchRequest {
                 group_id: Some(self.group.clone().into()),
                 member_id: Some(self.membership.member_id().to_owned().into()),
                 max_wait_ms: self.config.fetch_max_wait_ms,
@@ -465,11 +504,20 @@ impl ShareConsumer {
                 max_bytes: self.config.fetch_max_bytes,
                 max_records: RECORDS_MAX,
                 batch_size: RECORDS_MAX,
+                share_acquire_mode: BATCH_OPTIMIZED,
                 ..fetch
             };
+            if let Some(limit) = &mut self.limit {
+                request.share_acquire_mode = RECORD_LIMIT;
+                request.max_records = limit.records_max;
+                request.batch_size = limit.records_max;
+                request.max_wait_ms = limit.wait_ms(leaders, request.max_wait_ms);
+                limit.last_node = Some(node);
+                limit.empty_fetches = limit.empty_fetches.saturating_add(1);
+            }
 
             let cluster = Arc::clone(&self.cluster);
-            let wait_ms = self.config.fetch_max_wait_ms;
+            let wait_ms = request.max_wait_ms;
             self.answers.spawn(async move {
                 let answer = async {
                     let connection = cluster.broker_for_fetches(node).await?;
@@ -485,6 +533,9 @@ impl ShareConsumer {
                 };
                 (node, Answer::Fetched(answer.await))
             });
+            if self.limit.is_some() {
+                return;
+            }
         }
     }
 
@@ -613,6 +664,9 @@ impl ShareConsumer {
         if data.acquired_records.is_empty() {
             return;
         }
+        if let Some(limit) = &mut self.limit {
+            limit.empty_fetches = 0;
+        }
         match ShareRecords::read(partition, frame, data, self.config.check_crcs) {
             Ok(records) if records.is_empty() => {
                 // The range holds only transaction markers and gaps from compaction. It is acknowledged as gaps
@@ -661,6 +715,13 @@ impl Drop for ShareConsumer {
     fn drop(&mut self) {
         self.membership.stop();
     }
+}
+
+/// Makes a member hold at most `records_max` records after each later fetch, from all leaders together. Kafka before
+/// 4.2 ignores the limit within a batch.
+pub fn limit_acquired_records(consumer: &mut ShareConsumer, records_max: u64) {
+    let records_max = i32::try_from(records_max).unwrap_or(RECORDS_MAX);
+    consumer.limit.get_or_insert_default().records_max = records_max.clamp(1, RECORDS_MAX);
 }
 
 fn is_session_error(code: ErrorCode) -> bool {
