@@ -42,7 +42,7 @@ pub enum Error {
 /// A way in which a copy is known to differ from its source.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Risk {
-    /// The target would not keep the records as the source does. The text says why, and what avoids it.
+    /// The target would not get or keep the records as the source has them. The text says why, and what avoids it.
     #[error("{0}")]
     DataLoss(String),
     /// The timestamps of some keys do not say which of their partitions has the later record.

@@ -23,6 +23,7 @@ mod sample;
 mod schemas;
 mod side;
 mod target;
+mod time_range;
 mod transfer;
 
 pub use self::error::{Error, Risk};

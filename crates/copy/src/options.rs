@@ -1,5 +1,7 @@
 //! What a user chooses for a copy.
 
+use std::ops::Range;
+
 use klamm_reader::Partitioner;
 
 /// The options of a copy.
@@ -9,9 +11,11 @@ pub struct Options {
     pub target: TargetOptions,
     /// Places all keys again. Without it a record keeps its partition if both topics have as many.
     pub partitioner: Option<Partitioner>,
+    /// The timestamps that the user has asked for, if the ranges end at a time.
+    pub times_ms: Option<Range<i64>>,
     /// Whether keys and values are copied byte for byte, and no schema is registered.
     pub skips_schemas: bool,
-    /// Accepts a target that deletes records or replaces their timestamps.
+    /// Accepts a target that deletes records or replaces their timestamps, and ranges that miss late records.
     pub allows_data_loss: bool,
     /// Accepts that the records of a key may change their order.
     pub allows_reordering: bool,

@@ -13,6 +13,7 @@ use crate::route::Route;
 use crate::sample::Sample;
 use crate::schemas::Schemas;
 use crate::target::Target;
+use crate::time_range::late_record;
 use crate::transfer::{Transfer, place};
 use crate::{Counts, Error, Options, RecordFilter, Risk, Side};
 
@@ -178,6 +179,8 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
 
     /// Chooses the order of reading, and rehearses the copy if its records could show a risk.
     async fn survey(&mut self, needs_counts: bool, progress: Progress<'_>) -> Result<(), Error> {
+        self.check_time_range(progress).await?;
+
         let has_other_key_ids =
             self.schemas.has_key_schemas() && !self.source.is_beside(self.destination);
         let needs_key_order = !self.keeps_partitions() || has_other_key_ids || self.follows_keys();
@@ -213,6 +216,30 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
             self.note_guessed_partitioner();
         }
         Ok(())
+    }
+
+    /// Fails if ranges that end at a time miss records. Accepting that saves reading the rest of the source.
+    async fn check_time_range(&mut self, progress: Progress<'_>) -> Result<(), Error> {
+        let (Some(times_ms), false) = (&self.options.times_ms, self.options.allows_data_loss)
+        else {
+            return Ok(());
+        };
+        // In a compacted topic, a record that fails the filter may still delete or replace a copied one.
+        let filter = if self.follows_keys() {
+            None
+        } else {
+            self.filter.as_deref_mut()
+        };
+        let risk = late_record(
+            self.source,
+            &mut self.consumer,
+            &self.ranges,
+            times_ms,
+            filter,
+            progress,
+        )
+        .await?;
+        self.judge(Vec::from_iter(risk))
     }
 
     /// Observes the source's keys, until no partitioner explains them.

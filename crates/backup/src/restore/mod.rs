@@ -58,7 +58,8 @@ pub struct RestoreOptions {
     pub is_only_topics: bool,
     /// Whether a transaction may be restored in only some of its partitions.
     pub allows_torn_transactions: bool,
-    /// Whether a topic is restored although its retention will delete all of its records at once.
+    /// Whether a topic is restored although its retention will delete all of its records at once, or although
+    /// timestamps in the future may end it before the chosen time.
     pub allows_data_loss: bool,
     /// Whether share groups are restored although they will get finished records again.
     pub allows_duplicates: bool,
@@ -249,7 +250,7 @@ impl Restore {
             );
             // These add warnings and obstacles for the parts that the point or the time cannot give.
             plan.judge_point(&source, options);
-            plan.judge_time(&source, cut);
+            plan.judge_time(&source, cut, options);
 
             let Source {
                 topics,

@@ -6,7 +6,7 @@
 
 use klamm_operations::time::format_time;
 
-use super::source::Source;
+use super::source::{Source, Span};
 use super::{Plan, RestoreOptions};
 use crate::Moment;
 use crate::cluster::abridged;
@@ -97,8 +97,8 @@ impl Plan {
         ));
     }
 
-    /// Adds the warnings about a cut at a time. `source::measure` must have filled in the timestamps of the spans.
-    pub(super) fn judge_time(&mut self, source: &Source, cut: Cut) {
+    /// Adds the risks of a cut at a time. `source::measure` must have filled in the timestamps of the spans.
+    pub(super) fn judge_time(&mut self, source: &Source, cut: Cut, options: &RestoreOptions) {
         let point = source.manifest.number;
         let taken_ms = source.manifest.taken_ms;
         if cut.is_before_commits {
@@ -113,34 +113,52 @@ impl Plan {
             self.warnings.push(torn.to_owned());
         }
 
-        let Some(next_ms) = source.next_ms else {
-            return;
-        };
-        // `between_ms` has the oldest and the newest timestamp of a partition's records between the two points.
-        let topics_that = |test: &dyn Fn(i64, i64) -> bool| {
-            let topics = source.topics.iter().filter(|(_, (_, spans))| {
-                spans
-                    .iter()
-                    .filter_map(|span| span.between_ms)
-                    .any(|(oldest_ms, newest_ms)| test(oldest_ms, newest_ms))
-            });
+        let topics_with = |test: &dyn Fn(&Span) -> bool| {
+            let topics = source
+                .topics
+                .iter()
+                .filter(|(_, (_, spans))| spans.iter().any(test));
             Some(abridged(topics.map(|(name, _)| name.clone()).collect()).join(", "))
                 .filter(|names| !names.is_empty())
         };
 
-        if let Some(names) = topics_that(&|oldest_ms, _| oldest_ms < taken_ms - TIMESTAMP_SLACK_MS)
-        {
+        // `between_ms` has the oldest and the newest timestamp of a partition's records between the two points.
+        let has_old_records = |span: &Span| {
+            span.between_ms
+                .is_some_and(|(oldest_ms, _)| oldest_ms < taken_ms - TIMESTAMP_SLACK_MS)
+        };
+        if let Some(names) = topics_with(&has_old_records) {
             self.warnings.push(format!(
                 "records of {names} have timestamps earlier than their write time, so --at may restore some that \
                  were written after the given time; --point {point} has none of them"
             ));
         }
-        if let Some(names) = topics_that(&|_, newest_ms| newest_ms > next_ms + TIMESTAMP_SLACK_MS) {
-            self.warnings.push(format!(
+
+        // One record from the future ends its partition, and hides all that were written after it. If no point
+        // precedes the time, any record can do that. A tier has no points that would date its records.
+        let backed_up_ms = source.next_ms.unwrap_or(taken_ms);
+        let has_future_records = |span: &Span| {
+            let newest_ms = match source.is_past {
+                true => span.between_ms.map(|(_, newest_ms)| newest_ms),
+                false => span.newest_ms,
+            };
+            newest_ms.is_some_and(|newest_ms| newest_ms > backed_up_ms + TIMESTAMP_SLACK_MS)
+        };
+        if point > 0
+            && let Some(names) = topics_with(&has_future_records)
+        {
+            let risk = format!(
                 "records of {names} have timestamps later than their write time, so --at may stop too early; the \
                  restore point of {} has them all",
-                format_time(next_ms)
-            ));
+                format_time(backed_up_ms)
+            );
+            if options.allows_data_loss {
+                self.warnings.push(risk);
+            } else {
+                self.obstacles.push(format!(
+                    "{risk}; restore it with --point, or add --allow-data-loss"
+                ));
+            }
         }
     }
 }

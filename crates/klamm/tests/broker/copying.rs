@@ -1,4 +1,4 @@
-//! The risks at which `topic copy` stops, and the flags that accept them. `round_trip` tests what it carries.
+//! The risks at which `topic copy` and `restore --at` stop, and the flags that accept them. `round_trip` tests what they carry.
 
 use crate::binary::Broker;
 
@@ -188,4 +188,78 @@ async fn a_subjects_default_metadata_does_not_make_an_old_schema_the_latest() {
         .await
         .unwrap();
     assert_eq!(carried["defaultMetadata"], config["defaultMetadata"]);
+}
+
+#[test]
+fn a_time_range_that_would_miss_late_records_stops_the_copy() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create t -p 1 -c retention.ms=-1"));
+    let records = [1000, 2000, 5000, 3000, 6000]
+        .map(|timestamp| format!("{{\"value\":{timestamp},\"timestamp\":{timestamp}}}\n"));
+    broker.out_with_input(&words("produce t --json"), records.concat().as_bytes());
+    let copied = |target: &str, options: &str| {
+        let run = broker.klamm(&words(&format!("topic copy t {target} {options}")));
+        assert_eq!(run.code, 0, "{run:?}");
+        broker.out(&["consume", target, "-e"])
+    };
+
+    for options in ["--until @4000", "--from @2000 --until @4000 --dry-run"] {
+        let run = broker.klamm(&words(&format!("topic copy t stopped {options}")));
+        assert!(
+            run.code == 1
+                && run.err.contains("t-0, offset 3")
+                && run.err.contains("--allow-data-loss"),
+            "{run:?}"
+        );
+    }
+    assert_eq!(broker.out(&words("topic list")), "t\n");
+
+    assert_eq!(
+        copied("a", "--until @4000 --allow-data-loss"),
+        "1000\n2000\n"
+    );
+    assert_eq!(
+        copied("b", "--filter @timestamp<4000"),
+        "1000\n2000\n3000\n"
+    );
+    // These leave the late record out anyway.
+    assert_eq!(copied("c", "--until @3000"), "1000\n2000\n");
+    assert_eq!(copied("d", "--from @3500 --until @4000"), "");
+    assert_eq!(copied("e", "--until @4000 --filter @offset<1"), "1000\n");
+}
+
+#[test]
+fn a_timestamp_in_the_future_stops_a_restore_to_a_time() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    let folder = tempfile::tempdir().unwrap();
+    let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let back_up = |location: &str| broker.out(&["backup", "--to", location, "--once"]);
+    // Only the first location has a restore point from before the time.
+    let locations = ["both", "later"].map(|name| folder.path().join(name).display().to_string());
+
+    broker.out(&words("topic create t -p 1"));
+    broker.out_with_input(&words("produce t"), b"a\n");
+    back_up(&locations[0]);
+    let future = format!("produce t --timestamp {}", now_ms() + 600_000);
+    broker.out_with_input(&words(&future), b"b\n");
+    broker.out_with_input(&words("produce t"), b"c\n");
+    let at_ms = now_ms();
+    broker.out_with_input(&words("produce t"), b"d\n");
+
+    for (location, target) in locations.iter().zip(["x", "y"]) {
+        back_up(location);
+        let line = format!("restore --from {location} --topic t={target} --at {at_ms} --execute");
+        let run = broker.klamm(&words(&line));
+        assert!(
+            run.code == 1 && format!("{run:?}").contains("--allow-data-loss"),
+            "{run:?}"
+        );
+        assert!(!broker.out(&words("topic list")).contains(target));
+
+        let accepted = broker.klamm(&words(&format!("{line} --allow-data-loss")));
+        assert_eq!(accepted.code, 0, "{accepted:?}");
+        assert_eq!(broker.out(&["consume", target, "-e"]), "a\n");
+    }
 }

@@ -82,7 +82,8 @@ pub(crate) struct Restore {
     #[arg(long)]
     allow_torn_transactions: bool,
 
-    /// Restore a topic even if its retention will immediately delete all of its records
+    /// Restore a topic even if its retention will immediately delete all of its records, or if timestamps in the
+    /// future may make --at stop too early
     #[arg(long)]
     allow_data_loss: bool,
 

@@ -1,6 +1,8 @@
 //! `klamm topic copy`: the committed records of a topic into another, in the same cluster or in that
 //! of another profile.
 
+use std::ops::Range;
+
 use clap::Args;
 use klamm_client::{ConsumerConfig, IsolationLevel, Record, Records};
 use klamm_copy::{Counts, Error, Options, Plan, RecordFilter, Side, TargetOptions};
@@ -131,7 +133,8 @@ struct TargetArgs {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Accepted risks")]
 struct RiskArgs {
-    /// Copy even if the target would delete records that the source keeps, or replace their timestamps
+    /// Copy even if the target would delete records that the source keeps, or replace their timestamps, or if
+    /// --until would miss records whose timestamps are out of order
     #[arg(long)]
     allow_data_loss: bool,
 
@@ -187,7 +190,11 @@ impl CopyTopic {
         let mut progress = |read: u64, is_writing: bool| {
             if read.is_multiple_of(PROGRESS_RECORDS) {
                 let step = if is_writing { "copying" } else { "checking" };
-                line.show(|| format!("{step}: {read} of at most {total} records read"));
+                line.show(|| match is_writing || options.times_ms.is_none() {
+                    true => format!("{step}: {read} of at most {total} records read"),
+                    // The check of a time range also reads beyond its end.
+                    false => format!("{step}: {read} records read"),
+                });
             }
         };
         let counts = if self.dry_run {
@@ -231,6 +238,15 @@ impl CopyTopic {
         Ok(ranges)
     }
 
+    fn times_ms(&self) -> Option<Range<i64>> {
+        match (self.from, self.until?) {
+            (Some(Position::Time(from_ms)), Boundary::Time(until_ms)) => Some(from_ms..until_ms),
+            // A negative timestamp is none.
+            (_, Boundary::Time(until_ms)) => Some(0..until_ms),
+            _ => None,
+        }
+    }
+
     fn options(&self) -> Options {
         Options {
             target: TargetOptions {
@@ -240,6 +256,7 @@ impl CopyTopic {
                 appends: self.shape.append,
             },
             partitioner: self.partitioner,
+            times_ms: self.times_ms(),
             skips_schemas: self.no_schemas,
             allows_data_loss: self.risks.allow_data_loss,
             allows_reordering: self.risks.allow_reordering,
