@@ -37,7 +37,7 @@ impl Layers {
 
         // `variables` has the file's values as they were written. The file's own providers resolve them again.
         let in_file = |name: &str| self.file.get(name).map(String::as_str);
-        let of_file = Providers::new(in_file);
+        let of_file = self.file_providers();
         for (name, text) in self.variables.iter() {
             if let Some(setting) = setting(name) {
                 Arc::make_mut(&mut current.file)
@@ -65,6 +65,16 @@ impl Layers {
         Ok(current)
     }
 
+    /// Returns the file's values that have variables, as they are written.
+    pub fn variables(&self) -> &Values {
+        &self.variables
+    }
+
+    /// Returns the providers that resolve [`Self::variables`].
+    pub fn file_providers(&self) -> Providers {
+        Providers::new(|name| self.file.get(name).map(String::as_str))
+    }
+
     /// Remembers the file's values that have variables, as they are written.
     pub(crate) fn with_variables(self, variables: Values) -> Self {
         Self {
@@ -83,9 +93,9 @@ fn resolve(providers: &Providers, setting: &Setting, text: &str) -> Result<Strin
         .resolve(text)
         .map_err(|error| failed(error.to_string()))?;
     let resolved = resolved.unwrap_or_else(|| text.to_owned());
-    setting
-        .parse(&resolved)
-        .map_err(|_| failed("its variable now has a value that is not valid".to_owned()))?;
+    setting.parse(&resolved).map_err(|_| {
+        failed("its config provider variable now resolves to an invalid value".to_owned())
+    })?;
     Ok(resolved)
 }
 

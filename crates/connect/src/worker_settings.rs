@@ -121,7 +121,7 @@ pub(crate) struct WorkerSettings {
     /// The override policy's name and the client settings that it allows; `None` allows all.
     overrides: Option<(&'static str, Vec<String>)>,
     providers: Providers,
-    /// The worker's TLS and SASL settings that come from config providers.
+    /// The worker's TLS and login settings that come from config providers.
     pub(crate) secrets: Secrets,
     /// Whether a variable's value may give a connector more access than its written settings show.
     trusts_variables: bool,
@@ -173,6 +173,14 @@ impl WorkerSettings {
     /// Replaces `${provider:path:key}` in the values.
     pub(crate) fn resolve(&self, settings: &Settings) -> Settings {
         resolve(&self.providers, settings)
+    }
+
+    /// Returns the registry logins of a connector's converters that come from config providers. Its TLS settings are
+    /// left out, because a changed value could name a file that [`Self::opened_by_variable`] has not seen.
+    pub(crate) fn converter_logins(&self, written: &Settings) -> Secrets {
+        let mut logins = written.clone();
+        logins.retain(|name, _| name.contains(".converter.") && name.contains(".auth."));
+        secrets(&self.providers, &logins)
     }
 
     /// Returns the first variable that one of the worker's providers has no value for, as with a
@@ -291,7 +299,7 @@ fn checks_rights(config: &Config) -> Result<bool, Error> {
         Ok(false)
     } else if config.settings().contains_key(CREDENTIALS) {
         refusal(&format!(
-            "callers log in with the cluster's users; remove {CREDENTIALS}"
+            "clients authenticate as the Kafka cluster's users; remove {CREDENTIALS}"
         ))
     } else if config.get::<String>("connect.protocol")? != "sessioned" {
         refusal("workers must sign their requests; set connect.protocol=sessioned")

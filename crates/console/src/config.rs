@@ -3,6 +3,7 @@
 use std::fmt;
 
 use klamm_client::{ClientConfig, SecuritySettings};
+use klamm_net::{Password, Secrets};
 
 use crate::{Masks, ServerError};
 
@@ -82,6 +83,8 @@ pub struct OpenId {
     /// The secret with which sessions are sealed into their cookies, so that every console with this secret takes
     /// them. `None` keeps a session in the process of its login.
     pub session_secret: Option<String>,
+    /// The sources of a client secret that can be rotated.
+    sources: Vec<Secrets>,
 }
 
 /// The token of a provider that the brokers get.
@@ -191,6 +194,7 @@ impl OpenId {
             trust: None,
             token: BrokerToken::Auto,
             session_secret: None,
+            sources: Vec::new(),
         }
     }
 
@@ -234,6 +238,18 @@ impl OpenId {
             }
         };
         Ok(Some(settings))
+    }
+
+    /// Makes the client secret follow its rotation, if it came from `secrets`.
+    #[doc(hidden)]
+    pub fn follow(&mut self, secrets: Secrets) {
+        self.sources.push(secrets);
+    }
+
+    pub(crate) fn client_password(&self) -> Option<Password> {
+        let name = "klamm.console.oidc.client.secret";
+        let secret = self.client_secret.as_ref()?;
+        Some(Password::new(name, secret, &self.sources, ""))
     }
 
     pub(crate) fn parameters(&self) -> form_urlencoded::Parse<'_> {

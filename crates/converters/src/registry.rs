@@ -56,8 +56,9 @@ impl Registry {
             .settings()
             .iter()
             .filter(|(_, value)| !value.trim().is_empty());
-        let client =
-            Client::from_properties(given.map(|(name, value)| (name.as_str(), value.as_str())));
+        let given = given.map(|(name, value)| (name.as_str(), value.as_str()));
+        let rotation = config.rotation();
+        let client = Client::following(given, &rotation.sources, &rotation.prefix);
 
         let part = if is_key { "key" } else { "value" };
         // `chosen` returns the class in capitals, without its package. The last arm is `AssociatedNameStrategy`,
@@ -162,8 +163,8 @@ impl Registry {
             && let [fault, ..] = &target.parsed.backward_faults(&parsed)[..]
         {
             return Err(Error::new(format!(
-                "schema {id} cannot read data of this form ({setting}.compatibility.strict=false turns this \
-                 check off): {fault}"
+                "schema {id} is not compatible with the record's schema ({setting}.compatibility.strict=false turns \
+                 this check off): {fault}"
             )));
         }
         Ok((id, target))
@@ -282,7 +283,8 @@ impl Registry {
                 code: SUBJECT_NOT_FOUND,
                 ..
             }) => Err(Error::new(format!(
-                "{problem}, nor has it {}. Check schema.registry.url; if that is right, move the connector's offset past the record",
+                "{problem}, nor does it have {}. Check schema.registry.url; if that is correct, move the connector's \
+                 offset past the record",
                 subject.map_or_else(
                     || "any subject".to_owned(),
                     |subject| format!("the subject {subject}")
@@ -337,7 +339,7 @@ impl Registry {
             subjects.map_err(|failure| failed("the topic's associations", &failure))?;
         if subjects.len() > 1 {
             return Err(Error::new(
-                "it has several associated subjects; set subject.name.strategy.kafka.cluster.id",
+                "the topic has several associated subjects; set subject.name.strategy.kafka.cluster.id",
             ));
         }
         Ok(subjects.pop())
@@ -354,7 +356,7 @@ impl Registry {
 
     fn no_subject(&self) -> Error {
         Error::new(match self.naming.as_str() {
-            "NONE" => "no subject is associated with it".to_owned(),
+            "NONE" => "no subject is associated with the topic".to_owned(),
             _ => format!(
                 "{}.subject.name.strategy needs a record with a name",
                 self.part

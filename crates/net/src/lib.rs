@@ -13,6 +13,7 @@
 
 mod backoff;
 mod buffer_pool;
+mod credential_cache;
 mod file_slice;
 mod inbound;
 mod network;
@@ -28,6 +29,7 @@ mod tls_failure;
 
 pub use backoff::Backoff;
 pub use buffer_pool::BufferPool;
+pub use credential_cache::{CredentialCache, Password};
 pub use file_slice::{FileSlice, FileSource};
 pub use inbound::{FrameError, Inbound};
 pub use network::{

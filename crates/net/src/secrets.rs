@@ -7,6 +7,15 @@ use std::sync::Arc;
 
 use crate::setting_error::SettingError;
 
+/// A setting is about trust or credentials if its name contains one of these.
+const NAME_PARTS: [&str; 5] = [
+    "sasl.",
+    "ssl.",
+    "basic.auth.",
+    "bearer.auth.",
+    "oidc.client.secret",
+];
+
 /// Values by the name of their setting.
 type Values = BTreeMap<String, String>;
 type Read = dyn Fn() -> Result<Values, SettingError> + Send + Sync;
@@ -34,7 +43,7 @@ impl Secrets {
         Self(Arc::new(Source { initial, read }))
     }
 
-    /// Takes the TLS and SASL settings that contain variables. `resolve` returns `None` for a text without any. A
+    /// Takes the TLS and login settings that contain variables. `resolve` returns `None` for a text without any. A
     /// setting that cannot be resolved now is left out. Waits for the disk.
     pub fn of_variables<'s, E: Display>(
         written: impl IntoIterator<Item = (&'s str, &'s str)>,
@@ -43,13 +52,21 @@ impl Secrets {
         let mut initial = Values::new();
         let mut texts = Values::new();
         for (name, text) in written {
-            let is_security = name.contains("sasl.") || name.contains("ssl.");
+            let is_security = NAME_PARTS.iter().any(|part| name.contains(part));
             if is_security && let Ok(Some(value)) = resolve(text) {
                 initial.insert(name.to_owned(), value);
                 texts.insert(name.to_owned(), text.to_owned());
             }
         }
+        Self::resolving(initial, texts, resolve)
+    }
 
+    /// Takes settings that are resolved already: their values, and their texts with the variables.
+    pub fn resolving<E: Display>(
+        initial: Values,
+        texts: Values,
+        resolve: impl Fn(&str) -> Result<Option<String>, E> + Send + Sync + 'static,
+    ) -> Self {
         Self::new(initial, move || {
             let current = |(name, text): (&String, &String)| {
                 let value =

@@ -88,6 +88,12 @@ impl SecuritySettings {
         Ok(current)
     }
 
+    /// Returns whether any setting is followed.
+    #[doc(hidden)]
+    pub fn can_rotate(&self) -> bool {
+        !self.0.followed.is_empty()
+    }
+
     /// Makes OAUTHBEARER log in with this token, whatever source the texts name.
     #[doc(hidden)]
     pub fn hold_token(&mut self, token: HeldToken) {

@@ -1,8 +1,10 @@
 //! The HTTP client of all stores.
 
+use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use klamm_net::tls::TlsConnector;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
 };
@@ -16,25 +18,33 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const REDIRECTS_MAX: usize = 10;
 
 /// Makes HTTP clients with Klamm's TLS provider and trusted authorities.
-#[derive(Debug)]
 pub(crate) struct Client {
     /// The time for one request.
     pub(crate) timeout: Duration,
-    /// Trusted beside the machine's.
-    pub(crate) authorities: Vec<reqwest::Certificate>,
+    /// `None` trusts only the machine's root certificates.
+    pub(crate) trust: Option<TlsConnector>,
     /// Takes the place of the proxies in the environment.
     pub(crate) proxy: Option<reqwest::Proxy>,
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").finish_non_exhaustive()
+    }
 }
 
 impl HttpConnector for Client {
     /// The options keep an identity token off plain HTTP, and the wait for a metadata service short.
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let option = |key| options.get_config_value(&key).unwrap_or_default();
-        let mut builder = klamm_http::client_builder_for_own_trust()
+        let builder = match &self.trust {
+            Some(trust) => klamm_http::client_builder_with(trust),
+            None => klamm_http::client_builder_for_own_trust(),
+        };
+        let mut builder = builder
             .timeout(self.timeout)
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(Policy::custom(redirect_within_origin))
-            .tls_certs_merge(self.authorities.clone())
             .https_only(option(ClientConfigKey::AllowHttp) == "false");
         if let Some(Ok(seconds)) = option(ClientConfigKey::ConnectTimeout)
             .strip_suffix('s')

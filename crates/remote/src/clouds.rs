@@ -1,6 +1,7 @@
 //! Clients of the three cloud stores. The environment and the machine's identity are used only on request.
 //!
-//! `further` holds options under the names that `object_store` has for them, such as `aws_session_token`.
+//! `further` holds options under the names that `object_store` has for them, such as `aws_session_token`. The keys
+//! that came from `sources` follow their rotation.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -8,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::RemoteConfig;
+use klamm_net::tls::TlsConnector;
+use klamm_net::{Secrets, SecuritySettings};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder};
 use object_store::client::HttpConnector;
@@ -16,7 +19,7 @@ use object_store::{ClientConfigKey, ClientOptions, RetryConfig};
 
 use crate::client::Client;
 use crate::role::{AssumedRole, Role};
-use crate::{OpenError, failed, required};
+use crate::{OpenError, failed, required, rotation};
 
 /// Repetitions of a request that failed or timed out. After them the broker starts its work again,
 /// which for a copy means the whole segment.
@@ -41,10 +44,26 @@ pub struct Proxy {
     pub login: Option<(String, String)>,
 }
 
-pub(crate) fn s3(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<AmazonS3, OpenError> {
-    s3_builder(config, further)?
-        .build()
-        .map_err(|error| failed("S3", error))
+pub(crate) fn s3(
+    config: &RemoteConfig,
+    further: &[(&str, &str)],
+    sources: &[Secrets],
+) -> Result<AmazonS3, OpenError> {
+    fn build(builder: AmazonS3Builder) -> Result<AmazonS3, OpenError> {
+        builder.build().map_err(|error| failed("S3", error))
+    }
+    let builder = s3_builder(config, further)?;
+    let fixed = build(builder.clone())?;
+    let rotating = rotation::follow(
+        config,
+        further,
+        sources,
+        fixed.credentials(),
+        |config, further| Ok(build(s3_builder(config, further)?)?.credentials().clone()),
+    );
+    rotating.map_or(Ok(fixed), |credentials| {
+        build(builder.with_credentials(credentials))
+    })
 }
 
 pub(crate) fn s3_through(
@@ -52,7 +71,7 @@ pub(crate) fn s3_through(
     further: &[(&str, &str)],
     access: &S3Access,
 ) -> Result<AmazonS3, OpenError> {
-    let mut credentials = Arc::clone(s3(config, further)?.credentials());
+    let mut credentials = Arc::clone(s3(config, further, &[])?.credentials());
     if let Some(role) = &access.role {
         let http = client(config)?.connect(&ClientOptions::new().with_allow_http(true));
         let http = http.map_err(|error| failed("S3", error))?;
@@ -131,7 +150,33 @@ fn s3_builder(
 pub(crate) fn azure(
     config: &RemoteConfig,
     further: &[(&str, &str)],
+    sources: &[Secrets],
 ) -> Result<MicrosoftAzure, OpenError> {
+    fn build(builder: MicrosoftAzureBuilder) -> Result<MicrosoftAzure, OpenError> {
+        builder.build().map_err(|error| failed("Azure", error))
+    }
+    let builder = azure_builder(config, further)?;
+    let fixed = build(builder.clone())?;
+    let rotating = rotation::follow(
+        config,
+        further,
+        sources,
+        fixed.credentials(),
+        |config, further| {
+            Ok(build(azure_builder(config, further)?)?
+                .credentials()
+                .clone())
+        },
+    );
+    rotating.map_or(Ok(fixed), |credentials| {
+        build(builder.with_credentials(credentials))
+    })
+}
+
+fn azure_builder(
+    config: &RemoteConfig,
+    further: &[(&str, &str)],
+) -> Result<MicrosoftAzureBuilder, OpenError> {
     use AzureConfigKey::{
         AccessKey, AccountName, AuthorityId, ClientId, ClientSecret, Endpoint, SasKey,
     };
@@ -169,16 +214,35 @@ pub(crate) fn azure(
         .with_allow_http(true)
         .with_container_name(bucket(config)?)
         .with_retry(retry(config));
-    builder
-        .with_http_connector(client(config)?)
-        .build()
-        .map_err(|error| failed("Azure", error))
+    Ok(builder.with_http_connector(client(config)?))
 }
 
 pub(crate) fn gcs(
     config: &RemoteConfig,
     further: &[(&str, &str)],
+    sources: &[Secrets],
 ) -> Result<GoogleCloudStorage, OpenError> {
+    fn build(builder: GoogleCloudStorageBuilder) -> Result<GoogleCloudStorage, OpenError> {
+        builder.build().map_err(|error| failed("GCS", error))
+    }
+    let builder = gcs_builder(config, further)?;
+    let fixed = build(builder.clone())?;
+    let rotating = rotation::follow(
+        config,
+        further,
+        sources,
+        fixed.credentials(),
+        |config, further| Ok(build(gcs_builder(config, further)?)?.credentials().clone()),
+    );
+    rotating.map_or(Ok(fixed), |credentials| {
+        build(builder.with_credentials(credentials))
+    })
+}
+
+fn gcs_builder(
+    config: &RemoteConfig,
+    further: &[(&str, &str)],
+) -> Result<GoogleCloudStorageBuilder, OpenError> {
     let mut builder = match &config.credentials_file {
         Some(path) => GoogleCloudStorageBuilder::new().with_service_account_key(read(path)?),
         None if config.credentials_from_environment => GoogleCloudStorageBuilder::from_env(),
@@ -203,10 +267,7 @@ pub(crate) fn gcs(
     let builder = builder
         .with_bucket_name(bucket(config)?)
         .with_retry(retry(config));
-    builder
-        .with_http_connector(client(config)?)
-        .build()
-        .map_err(|error| failed("GCS", error))
+    Ok(builder.with_http_connector(client(config)?))
 }
 
 pub(crate) fn bucket(config: &RemoteConfig) -> Result<&str, OpenError> {
@@ -338,19 +399,26 @@ fn retry(config: &RemoteConfig) -> RetryConfig {
 }
 
 fn client(config: &RemoteConfig) -> Result<Client, OpenError> {
-    let mut authorities = Vec::new();
-    if let Some(path) = &config.ca_file {
-        authorities =
-            reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
-        if authorities.is_empty() {
-            return Err(failed(path, "the file has no certificate in PEM format"));
-        }
-    }
+    let trust = match &config.ca_file {
+        Some(path) => trust(path)?,
+        None => None,
+    };
     Ok(Client {
         timeout: timeout(config),
-        authorities,
+        trust,
         proxy: None,
     })
+}
+
+/// Returns a connector that trusts the machine's root certificates and the current content of this file.
+fn trust(path: &str) -> Result<Option<TlsConnector>, OpenError> {
+    let authorities = reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes());
+    if authorities.unwrap_or_default().is_empty() {
+        return Err(failed(path, "the file has no certificate in PEM format"));
+    }
+    let settings = SecuritySettings::from_iter([("ssl.truststore.location", path)]);
+    TlsConnector::for_services(&settings)
+        .map_err(|error| failed("klamm.remote.ca.file", error.reason))
 }
 
 #[cfg(test)]
@@ -391,14 +459,14 @@ mod tests {
         for (value, is_wrong) in [("plain", false), ("tést", true), ("line\n", true)] {
             for name in ["aws_access_key_id", "aws_session_token", "aws_region"] {
                 assert_eq!(
-                    is_refused(s3(&config, &[(name, value)]).err()),
+                    is_refused(s3(&config, &[(name, value)], &[]).err()),
                     is_wrong,
                     "{name}={value}"
                 );
             }
             for name in ["account_name", "bearer_token"] {
                 assert_eq!(
-                    is_refused(azure(&config, &[(name, value)]).err()),
+                    is_refused(azure(&config, &[(name, value)], &[]).err()),
                     is_wrong,
                     "{name}={value}"
                 );
@@ -412,7 +480,7 @@ mod tests {
         listener.set_nonblocking(true).unwrap();
         let client = Client {
             timeout: Duration::from_secs(1),
-            authorities: Vec::new(),
+            trust: None,
             proxy: None,
         };
         let client = client

@@ -8,6 +8,7 @@ mod client;
 mod clouds;
 mod location;
 mod role;
+mod rotation;
 mod status;
 mod store;
 
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use klamm_config::RemoteConfig;
 use klamm_layout::store::RemoteStore;
+use klamm_net::Secrets;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 
@@ -43,19 +45,36 @@ impl OpenError {
 /// # Errors
 /// A setting is missing or wrong, or a file that it names cannot be read.
 pub fn open(config: &RemoteConfig) -> Result<Arc<dyn RemoteStore>, OpenError> {
-    open_for(config, Urgency::Background)
+    open_following(config, &[])
 }
 
-fn open_for(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore>, OpenError> {
+/// Like [`open`]. The keys that came from `sources` follow their rotation.
+///
+/// # Errors
+/// As [`open`].
+pub fn open_following(
+    config: &RemoteConfig,
+    sources: &[Secrets],
+) -> Result<Arc<dyn RemoteStore>, OpenError> {
+    open_for(config, sources, Urgency::Background)
+}
+
+fn open_for(
+    config: &RemoteConfig,
+    sources: &[Secrets],
+    urgency: Urgency,
+) -> Result<Arc<dyn RemoteStore>, OpenError> {
     let objects: Arc<dyn ObjectStore> = match config.store.as_deref() {
         Some("folder") => return folder(config, urgency),
         // The relay has checksums of its own, and a SHA-256 of every byte would cost more than the replication.
-        Some("s3") if urgency == Urgency::Prompt => {
-            Arc::new(clouds::s3(config, &[("aws_unsigned_payload", "true")])?)
-        }
-        Some("s3") => Arc::new(clouds::s3(config, &[])?),
-        Some("gcs") => Arc::new(clouds::gcs(config, &[])?),
-        Some("azure") => Arc::new(clouds::azure(config, &[])?),
+        Some("s3") if urgency == Urgency::Prompt => Arc::new(clouds::s3(
+            config,
+            &[("aws_unsigned_payload", "true")],
+            sources,
+        )?),
+        Some("s3") => Arc::new(clouds::s3(config, &[], sources)?),
+        Some("gcs") => Arc::new(clouds::gcs(config, &[], sources)?),
+        Some("azure") => Arc::new(clouds::azure(config, &[], sources)?),
         _ => {
             return Err(OpenError(
                 "set klamm.remote.store to s3, gcs, azure or folder".to_owned(),
@@ -70,7 +89,7 @@ fn open_for(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteSto
         .map_or("", String::as_str);
     let address = format!("bucket {} at {at}", clouds::bucket(config)?);
     Ok(Arc::new(Store::start(
-        objects, None, address, config, urgency,
+        objects, None, address, config, sources, urgency,
     )?))
 }
 
@@ -93,6 +112,7 @@ fn folder(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore
         Some(files),
         format!("folder {path}"),
         config,
+        &[],
         urgency,
     )?))
 }

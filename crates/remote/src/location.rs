@@ -50,7 +50,7 @@ pub fn aws_credentials(
 ) -> Result<AwsCredentialProvider, OpenError> {
     let mut config = config.clone();
     config.bucket = Some("unused".to_owned());
-    Ok(Arc::clone(clouds::s3(&config, options)?.credentials()))
+    Ok(Arc::clone(clouds::s3(&config, options, &[])?.credentials()))
 }
 
 fn is_known(name: &str) -> bool {
@@ -91,9 +91,12 @@ impl StoreLocation {
         let mut config = config.clone();
         config.bucket = Some(bucket.to_owned());
         let objects: Arc<dyn ObjectStore> = match scheme {
-            "s3" | "s3a" => Arc::new(PrefixStore::new(clouds::s3(&config, options)?, path)),
-            "gs" | "gcs" => Arc::new(PrefixStore::new(clouds::gcs(&config, options)?, path)),
-            "az" | "azure" => Arc::new(PrefixStore::new(clouds::azure(&config, options)?, path)),
+            "s3" | "s3a" => Arc::new(PrefixStore::new(clouds::s3(&config, options, &[])?, path)),
+            "gs" | "gcs" => Arc::new(PrefixStore::new(clouds::gcs(&config, options, &[])?, path)),
+            "az" | "azure" => Arc::new(PrefixStore::new(
+                clouds::azure(&config, options, &[])?,
+                path,
+            )),
             _ => {
                 return Err(failed(
                     url,

@@ -11,6 +11,7 @@ use std::{fmt, io};
 use futures_util::{StreamExt, TryStreamExt};
 use klamm_config::RemoteConfig;
 use klamm_layout::store::{Bytes, RemoteStore, StoreError, StoreReply};
+use klamm_net::Secrets;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
@@ -47,6 +48,7 @@ impl Drop for Abort {
 
 pub(crate) struct Store {
     config: RemoteConfig,
+    sources: Vec<Secrets>,
     urgency: Urgency,
     objects: Arc<dyn ObjectStore>,
     /// The same, if it is a folder.
@@ -64,6 +66,7 @@ impl Store {
         files: Option<Arc<LocalFileSystem>>,
         address: String,
         config: &RemoteConfig,
+        sources: &[Secrets],
         urgency: Urgency,
     ) -> Result<Self, OpenError> {
         let count = std::thread::available_parallelism()
@@ -77,6 +80,7 @@ impl Store {
             Duration::from_millis(config.request_timeout_ms as u64) * TIMEOUTS_PER_OPERATION;
         Ok(Self {
             config: config.clone(),
+            sources: sources.to_vec(),
             urgency,
             objects,
             files,
@@ -187,7 +191,7 @@ impl RemoteStore for Store {
     }
 
     fn prompt(&self) -> Option<Arc<dyn RemoteStore>> {
-        let opened = crate::open_for(&self.config, Urgency::Prompt);
+        let opened = crate::open_for(&self.config, &self.sources, Urgency::Prompt);
         opened
             .inspect_err(|error| {
                 tracing::warn!(

@@ -127,6 +127,63 @@ async fn credentials_come_from_a_file_and_stay_out_of_errors() {
     }
 }
 
+/// Returns the URL of a server that refuses every request, and the heads of those requests.
+fn recording_server() -> (String, std::sync::mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (sender, heads) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            let _ = sender.send(read_head(&socket));
+            let refusal = b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n";
+            let _ = socket.write_all(refusal);
+        }
+    });
+    (url, heads)
+}
+
+#[tokio::test]
+async fn a_changed_credentials_file_is_used_unless_it_is_unusable() {
+    let clouds = [
+        (
+            "s3",
+            "aws_secret_access_key=x\naws_access_key_id=",
+            "Credential=",
+        ),
+        ("azure", "account_name=mine\nsas_token=sig=", "sig="),
+    ];
+    for (kind, before_key, sent_before_key) in clouds {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, format!("{before_key}first")).unwrap();
+        let (url, heads) = recording_server();
+        let settings = [
+            ("store", kind),
+            ("bucket", "b"),
+            ("endpoint", &url),
+            ("credentials.file", file.path().to_str().unwrap()),
+        ];
+        let tier = open(&settings).unwrap();
+        let relay = tier.prompt().unwrap();
+
+        for (content, expected) in [
+            (format!("{before_key}first"), "first"),
+            (format!("{before_key}second"), "second"),
+            (String::new(), "second"),
+            (format!("{before_key}third"), "third"),
+        ] {
+            fs::write(&file, content).unwrap();
+            for store in [&tier, &relay] {
+                store.get("key", 0..1).await.unwrap_err();
+                let head = heads.try_recv().unwrap();
+                assert!(
+                    head.contains(&format!("{sent_before_key}{expected}")),
+                    "{head}"
+                );
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn objects_are_removed_without_the_bulk_request() {
     const LISTING: &str = "<ListBucketResult><Contents><Key>c/x</Key><Size>1</Size>\

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_client::{AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
-use klamm_net::SecuritySettings;
+use klamm_net::{Secrets, SecuritySettings};
 use klamm_text::endpoint::HostPort;
 
 use crate::limits;
@@ -28,6 +28,8 @@ pub struct Config {
     pub(crate) rewrites_json_keys: bool,
     pub(crate) client: AdminConfig,
     pub(crate) registry: Vec<(String, String)>,
+    /// The sources of the settings that can be rotated.
+    pub(crate) secrets: Vec<Secrets>,
     pub(crate) request_bytes_max: usize,
     pub(crate) response_bytes_max: usize,
     pub(crate) requests_per_second: usize,
@@ -81,6 +83,7 @@ impl Default for Config {
             rewrites_json_keys: true,
             client: AdminConfig::from_properties(limits::CLIENT).expect("the defaults are valid"),
             registry: owned(&[("schema.registry.url", "http://127.0.0.1:8081")]),
+            secrets: Vec::new(),
             request_bytes_max: limits::REQUEST_BYTES_MAX,
             response_bytes_max: limits::RESPONSE_BYTES_MAX,
             requests_per_second: limits::REQUESTS_PER_SECOND,
@@ -109,6 +112,13 @@ impl Config {
                 problem,
             }),
         }
+    }
+
+    /// Makes the `client.*` and `schema.registry.*` settings that came from `secrets` follow their rotation.
+    #[doc(hidden)]
+    pub fn follow(&mut self, secrets: Secrets) {
+        self.client.client.security.follow(&secrets, "client.");
+        self.secrets.push(secrets);
     }
 
     /// Whether the registry's address is still the default one.
@@ -168,7 +178,8 @@ impl Config {
                 _,
             ) => {
                 return Err(
-                    "callers log in with the cluster's users; remove it, and set client.security.protocol"
+                    "clients authenticate as the Kafka cluster's users; remove this setting, and set \
+                     client.security.protocol"
                         .into(),
                 );
             }
@@ -228,7 +239,7 @@ impl Config {
             }
             ("producer", "transactional.id") | ("consumer", "group.id" | "group.instance.id") => {
                 return Err(
-                    "it cannot be set for the whole proxy, because callers cannot share it"
+                    "this setting cannot apply to the whole proxy, because HTTP clients cannot share its value"
                         .to_owned(),
                 );
             }

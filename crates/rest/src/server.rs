@@ -73,7 +73,7 @@ impl Server {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
         let proxy = Arc::new(Proxy {
-            registry: klamm_serdes::Client::from_properties(registry)?,
+            registry: klamm_serdes::Client::following(registry, &config.secrets, "")?,
             users: Users::new(&config)?,
             rates: Rates::new(config.requests_per_second, config.bytes_per_second),
             instances: Instances::new(config.consumers_max),

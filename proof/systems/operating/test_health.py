@@ -72,13 +72,15 @@ class Health(Case):
 
     def test_services_follow_a_new_password(self):
         self.secure_node("User:node;User:service;User:admin")
-        alone, worker = f"http://{address()}", f"http://{address()}"
+        alone, worker, proxy = (f"http://{address()}" for _ in range(3))
         settings = {"listeners": alone, "kafkastore.topic": "_other", "schema.registry.group.id": "other"}
         file = self.file("registry", PROVIDER | settings | self.login("service", "kafkastore."))
         self.spawn("registry", KLAMM, "registry", "--config", file, "-b", self.broker)
         logins = self.login("service") | self.login("service", "consumer.")
         file = self.file("worker", PROVIDER | logins | {"listeners": worker, "bootstrap.servers": self.broker})
         self.spawn("connect", KLAMM, "connect", "--config", file)
+        settings = {"listeners": proxy, "klamm.authentication": "none"} | self.login("service", "client.")
+        self.spawn("rest", KLAMM, "rest", "--config", self.file("proxy", PROVIDER | settings), "-b", self.broker)
         self.sh(f"klamm topic create orders {self.admin}")
         service = self.file("service", PROVIDER | self.login("service"))
         reader = self.spawn(
@@ -94,6 +96,7 @@ class Health(Case):
             for sunk in {"before", name}:
                 until(lambda sunk=sunk: f"record-{name}" in (self.folder / sunk).read_text(), what=f"the sink {sunk}")
             reader.wait_for(f"record-{name}")
+            until(lambda: "orders" in rest(f"{proxy}/topics"), what="the proxy's topics")
 
         use_all("before")
         self.set_passwords("second-secret")

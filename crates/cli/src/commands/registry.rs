@@ -8,7 +8,7 @@ use klamm_node::services::registry::{BOOTSTRAP_SERVERS, serve};
 use klamm_node::services::settings::Configurable;
 use klamm_registry::{Client, Config, Server};
 
-use crate::connection::service::{Address, Login, Service, registry_file};
+use crate::connection::service::{Address, Login, Service, registry_file, resolved_registry_file};
 use crate::connection::{Connection, Profile, choice};
 use crate::signals::server_asked_to_stop;
 use crate::terminal::arguments::key_value;
@@ -213,11 +213,20 @@ impl RegistryAddress {
     fn connect(&self, address: &Address) -> Result<Client, Failure> {
         Client::new(&address.url)
             .map_err(|error| Failure::usage(format!("--registry: {error}")))?;
-        let settings = settings_of(address);
+        let mut settings = settings_of(address);
+        let mut sources = self.cluster().secrets();
+        if let Some(path) = &self.registry_config
+            && let Some((resolved, secrets)) = resolved_registry_file(path)?
+        {
+            settings.extend(resolved);
+            sources.push(secrets);
+        }
+
         let pairs = settings
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        let client = Client::from_properties(pairs).context(|| match &self.registry_config {
+        let client = Client::following(pairs, &sources, "");
+        let client = client.context(|| match &self.registry_config {
             Some(path) => path.display().to_string(),
             None => "the settings of the schema registry".to_owned(),
         })?;

@@ -101,7 +101,7 @@ impl ClientFile {
         })
     }
 
-    /// Returns the TLS and SASL settings that come from config providers.
+    /// Returns the TLS and login settings that come from config providers.
     pub(super) fn secrets(&self) -> Secrets {
         let providers = self.providers();
         let written = self.lines.iter().map(|line| (&*line.key, &*line.value));

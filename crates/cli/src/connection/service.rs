@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use klamm_client::SecuritySettings;
+use klamm_client::unstable::Secrets;
 use klamm_connect::RestClient;
 use klamm_registry::Client;
 use reqwest::Url;
@@ -18,6 +19,9 @@ use serde_json::Value;
 use super::client_file::ClientFile;
 use super::{Connection, Source, variable};
 use crate::terminal::failure::{Context, Failure};
+
+/// Names and values of settings.
+type Pairs = Vec<(String, String)>;
 
 /// The setting with an OAuth token for the worker.
 pub(super) const WORKER_TOKEN: &str = "klamm.connect.token";
@@ -386,6 +390,19 @@ pub(crate) fn registry_file(path: &Path) -> Result<Vec<(String, String)>, Failur
     Ok(lines
         .map(|line| (line.key.clone(), line.value.clone()))
         .collect())
+}
+
+/// Returns the registry's settings in a file of `--registry-config` with their variables resolved, and their source.
+/// `None` if the file has no config providers, so that `${a:b}` is part of a value.
+pub(crate) fn resolved_registry_file(path: &Path) -> Result<Option<(Pairs, Secrets)>, Failure> {
+    let file = ClientFile::read(path, "--registry-config")?;
+    if file.get("config.providers")?.is_none() {
+        return Ok(None);
+    }
+    let registry = Service::Registry;
+    let settings = file.select(|name| registry.has(name) && name != registry.setting())?;
+    let pairs = settings.into_iter().map(|it| (it.name, it.value));
+    Ok(Some((pairs.collect(), file.secrets())))
 }
 
 /// Whether a setting of a client's file is for one of the services.

@@ -4,20 +4,10 @@
 //! long-lived client picks up a renewed certificate or password.
 
 use klamm_net::peer::LinkSecurity;
-use klamm_net::tls::StoreDigest;
-use klamm_net::{SecuritySettings, SettingError};
-use tokio::sync::Mutex;
-
-/// The loaded certificates and login, and the inputs that they were loaded from.
-#[derive(Clone)]
-struct Credentials {
-    settings: SecuritySettings,
-    digest: StoreDigest,
-    security: LinkSecurity,
-}
+use klamm_net::{CredentialCache, SecuritySettings, SettingError};
 
 #[derive(Default)]
-pub(crate) struct SecurityCache(Mutex<Option<Credentials>>);
+pub(crate) struct SecurityCache(CredentialCache<LinkSecurity>);
 
 impl SecurityCache {
     /// Returns how to secure a new connection.
@@ -32,41 +22,6 @@ impl SecurityCache {
         {
             return Ok(LinkSecurity::default());
         }
-
-        let mut cached = self.0.lock().await;
-        let settings = settings.clone();
-        let before = cached.clone();
-        let loaded = tokio::task::spawn_blocking(move || load(&settings, before)).await;
-        let credentials =
-            cached.insert(loaded.map_err(|error| SettingError::new(PROTOCOL, error))??);
-        Ok(credentials.security.clone())
+        self.0.get(settings, klamm_login::link_security).await
     }
-}
-
-fn load(
-    settings: &SecuritySettings,
-    before: Option<Credentials>,
-) -> Result<Credentials, SettingError> {
-    let settings = match (settings.current(), &before) {
-        (Err(error), Some(before)) => {
-            tracing::warn!("{error}; keeping the credentials that were loaded before");
-            return Ok(before.clone());
-        }
-        (current, _) => current?,
-    };
-
-    let digest = StoreDigest::read(&settings);
-    let security = match before {
-        None => klamm_login::link_security(&settings)?,
-        Some(known) if known.digest == digest && known.settings == settings => known.security,
-        Some(known) => klamm_login::link_security(&settings).unwrap_or_else(|error| {
-            tracing::warn!("{error}; keeping the certificates that were loaded before");
-            known.security
-        }),
-    };
-    Ok(Credentials {
-        settings,
-        digest,
-        security,
-    })
 }

@@ -31,6 +31,17 @@ pub type Settings = BTreeMap<String, String>;
 pub struct Config {
     definition: Arc<ConfigDef>,
     settings: Arc<Settings>,
+    rotation: Arc<Rotation>,
+}
+
+/// The sources of the settings that can change while a plug-in runs.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Rotation {
+    /// The config providers' values.
+    pub sources: Vec<klamm_client::unstable::Secrets>,
+    /// The prefix that the plug-in's settings have there.
+    pub prefix: String,
 }
 
 impl Config {
@@ -41,7 +52,21 @@ impl Config {
         Ok(Self {
             definition: Arc::new(definition),
             settings: Arc::new(settings),
+            rotation: Arc::default(),
         })
+    }
+
+    pub(crate) fn with_rotation(self, rotation: Rotation) -> Self {
+        Self {
+            rotation: Arc::new(rotation),
+            ..self
+        }
+    }
+
+    /// Returns the sources of the settings that can be rotated.
+    #[doc(hidden)]
+    pub fn rotation(&self) -> &Rotation {
+        &self.rotation
     }
 
     /// Returns a setting's value, or its default. `Option` stands for settings that may be missing.

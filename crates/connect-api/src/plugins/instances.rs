@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klamm_text::spelling::nearest;
 
 use super::{Plugin, PluginKind};
-use crate::config::{Config, Settings};
+use crate::config::{Config, Rotation, Settings};
 use crate::{Converter, Error, Predicate, Transform};
 
 impl Plugin {
@@ -13,8 +13,19 @@ impl Plugin {
     /// converter.
     pub fn new_converter(
         &self,
+        settings: Settings,
+        is_key: bool,
+    ) -> Result<Arc<dyn Converter>, Error> {
+        self.new_converter_following(settings, is_key, Rotation::default())
+    }
+
+    /// Like [`Self::new_converter`], for a converter whose credentials can be rotated.
+    #[doc(hidden)]
+    pub fn new_converter_following(
+        &self,
         mut settings: Settings,
         is_key: bool,
+        rotation: Rotation,
     ) -> Result<Arc<dyn Converter>, Error> {
         let PluginKind::Converter(new) = self.kind() else {
             return Err(self.is_no("converter"));
@@ -22,7 +33,8 @@ impl Plugin {
         settings
             .entry("converter.type".to_owned())
             .or_insert_with(|| if is_key { "key" } else { "value" }.to_owned());
-        new(&Config::new(self.config(), settings)?, is_key)
+        let config = Config::new(self.config(), settings)?;
+        new(&config.with_rotation(rotation), is_key)
     }
 
     /// Creates a transform. Fails if a setting is wrong or the plug-in is no transform.

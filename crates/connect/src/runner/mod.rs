@@ -188,7 +188,7 @@ impl Run {
         }
 
         // As in Kafka, a task has a version from the moment at which its transforms and converters exist.
-        let pipeline = pipeline::Pipeline::new(&herder, &config)?;
+        let pipeline = pipeline::Pipeline::new(&herder, &config, &self.connector_settings)?;
         self.version = version;
         let tolerance = Tolerance::new(self, &config, matches!(plugin.kind(), PluginKind::Sink(_)))
             .boxed()
@@ -324,7 +324,11 @@ impl Run {
         match &read {
             Ok(messages) => self.show_gaps(messages),
             Err(error) => {
-                let message = format!("the stored gaps cannot be read: {}", self.shown(error));
+                let message = format!(
+                    "cannot read the connector's stored list of missing changes (gaps): \
+                    {}",
+                    self.shown(error)
+                );
                 self.warnings.set(UNREAD_GAPS, &message);
             }
         }

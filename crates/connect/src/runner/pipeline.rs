@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use klamm_client::unstable::Secrets;
 use klamm_client::{Headers, TopicPartition};
 
-use crate::config::{Config, Settings};
+use crate::config::{Config, Rotation, Settings};
 use crate::data::SchemaAndValue;
 use crate::herder::Herder;
 use crate::topic_scope::TopicScope;
@@ -36,19 +37,18 @@ pub(super) struct EncodedRecord {
 }
 
 impl Pipeline {
-    pub(super) fn new(herder: &Herder, config: &Config) -> Result<Self, Error> {
+    /// `written` has the connector's settings with their variables.
+    pub(super) fn new(herder: &Herder, config: &Config, written: &Settings) -> Result<Self, Error> {
+        let worker = &herder.settings;
+        let logins = worker.converter_logins(written);
         let conversion = |part: &str, stage| {
             let is_own = config.settings().contains_key(&format!("{part}.converter"));
-            Conversion::new(
-                &herder.plugins,
-                if is_own {
-                    config
-                } else {
-                    &herder.settings.config
-                },
-                part,
-                stage,
-            )
+            let (config, secrets) = if is_own {
+                (config, &logins)
+            } else {
+                (&worker.config, &worker.secrets)
+            };
+            Conversion::new(&herder.plugins, config, Some(secrets), part, stage)
         };
 
         let aliases: Vec<String> = config.get("transforms")?;
@@ -253,7 +253,7 @@ impl Pipeline {
 /// Fails if the worker's default converters are unknown or misconfigured.
 pub(crate) fn check_worker_converters(plugins: &Plugins, worker: &Config) -> Result<(), Error> {
     for part in ["key", "value", "header"] {
-        Conversion::new(plugins, worker, part, part)?;
+        Conversion::new(plugins, worker, None, part, part)?;
     }
     Ok(())
 }
@@ -268,16 +268,21 @@ impl Conversion {
     fn new(
         plugins: &Plugins,
         config: &Config,
+        secrets: Option<&Secrets>,
         part: &str,
         stage: &'static str,
     ) -> Result<Self, Error> {
         let plugin = named_by(plugins, config, &format!("{part}.converter"))?;
-        let mut settings = config.with_prefix(&format!("{part}.converter."));
+        let rotation = Rotation {
+            sources: Vec::from_iter(secrets.cloned()),
+            prefix: format!("{part}.converter."),
+        };
+        let mut settings = config.with_prefix(&rotation.prefix);
         settings.insert("converter.type".to_owned(), part.to_owned());
         Ok(Self {
             stage,
             class: plugin.class().to_owned(),
-            converter: plugin.new_converter(settings, part == "key")?,
+            converter: plugin.new_converter_following(settings, part == "key", rotation)?,
         })
     }
 

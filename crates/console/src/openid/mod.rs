@@ -12,6 +12,7 @@ mod refusal;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use klamm_client::ConnectError;
+use klamm_net::Password;
 use klamm_net::tls::{TlsConnector, verify_es512};
 use klamm_security::sasl::oauthbearer::Jwks;
 use reqwest::{RequestBuilder, StatusCode, Url};
@@ -45,6 +46,7 @@ const OWN_PARAMETERS: [&str; 9] = [
 
 pub(crate) struct Provider {
     settings: OpenId,
+    client_secret: Option<Password>,
     /// The console's public address, without a `/` at its end.
     home: String,
     http: reqwest::Client,
@@ -106,6 +108,7 @@ impl Provider {
             .build();
         Ok(Self {
             settings: settings.clone(),
+            client_secret: settings.client_password(),
             home: home.trim_end_matches('/').to_owned(),
             http: http.map_err(|error| wrong(&error.to_string()))?,
             discovered: Mutex::default(),
@@ -285,12 +288,17 @@ impl Provider {
     /// Posts a form as this client.
     async fn post(&self, endpoints: &Endpoints, url: &Url, form: &[(&str, &str)]) -> Result<Value> {
         let id = self.settings.client_id.as_str();
+        let secret = match &self.client_secret {
+            Some(secret) => Some(secret.current().await),
+            None => None,
+        };
+
         let mut form = form.to_vec();
         let mut request = self
             .http
             .post(url.clone())
             .header("content-type", "application/x-www-form-urlencoded");
-        match self.settings.client_secret.as_deref() {
+        match secret.as_deref() {
             Some(secret) if endpoints.takes_basic => {
                 let [id, secret] = [id, secret].map(|part| {
                     String::from_iter(form_urlencoded::byte_serialize(part.as_bytes()))

@@ -1,6 +1,6 @@
 //! A client's stores over time, for clients whose TLS configuration is built only once, such as those of HTTP.
 //!
-//! The files are compared during each handshake. If a changed file cannot be used, the earlier stores stay in force.
+//! The files and the followed settings are compared during each handshake. If a changed file cannot be used, the earlier stores stay in force.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,8 +25,8 @@ pub(super) struct ReloadingStores {
 }
 
 struct State {
-    /// The digest of the files that were last tried.
-    tried: StoreDigest,
+    /// The settings that were last tried, and the digest of their files.
+    tried: (SecuritySettings, StoreDigest),
     current: Arc<Stores>,
 }
 
@@ -47,7 +47,7 @@ impl Stores {
 impl ReloadingStores {
     pub(super) fn load(settings: &SecuritySettings) -> Result<Self, SettingError> {
         // The digest comes first, so that a file which is replaced during the loading counts as changed.
-        let tried = StoreDigest::read(settings);
+        let tried = (settings.clone(), StoreDigest::read(settings));
         let current = Stores::load(settings)?;
         Ok(Self {
             settings: settings.clone(),
@@ -66,10 +66,14 @@ impl ReloadingStores {
 
     fn reloaded(&self) -> Arc<Stores> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let digest = StoreDigest::read(&self.settings);
-        if digest != state.tried {
-            state.tried = digest;
-            match Stores::load(&self.settings) {
+        // The files are still compared while a config provider has no value.
+        let settings = self.settings.current();
+        let settings = settings.unwrap_or_else(|_| state.tried.0.clone());
+        let digest = StoreDigest::read(&settings);
+        let inputs = (settings, digest);
+        if inputs != state.tried {
+            state.tried = inputs;
+            match Stores::load(&state.tried.0) {
                 Ok(stores) => state.current = stores,
                 Err(error) => tracing::warn!("{error}; keeping the previous certificates"),
             }

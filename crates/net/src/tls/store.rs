@@ -71,10 +71,11 @@ pub(super) struct Identity {
 
 /// A digest of the files that the settings name. It differs once one of them was replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoreDigest([Option<Vec<u8>>; 4]);
+pub struct StoreDigest([Option<Vec<u8>>; 5]);
 
 impl StoreDigest {
-    /// Reads the key store, the trust store and the revocation lists. Waits for the disk.
+    /// Reads the key store, the trust store, the revocation lists and an object store's credentials. Waits for the
+    /// disk.
     pub fn read(settings: &SecuritySettings) -> Self {
         let of = |name| {
             Some(
@@ -83,7 +84,8 @@ impl StoreDigest {
                     .to_vec(),
             )
         };
-        Self([KEY_STORE, TRUST_STORE, REVOKED[0], REVOKED[1]].map(of))
+        let credentials = "klamm.remote.credentials.file";
+        Self([KEY_STORE, TRUST_STORE, REVOKED[0], REVOKED[1], credentials].map(of))
     }
 }
 

@@ -13,7 +13,7 @@ use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol};
 use klamm_console::{Access, Config, Masks, OpenId, PASSWORD_MECHANISMS, Server, ServerError};
 
 use super::listeners::is_second_choice;
-use super::settings::text;
+use super::settings::{secrets, text};
 use super::thread::{Reporter, ServiceHandle};
 use crate::error::{Context, Error};
 use crate::notices::note;
@@ -196,7 +196,11 @@ fn choose_listener(loaded: &LoadedConfig) -> Result<(&Listener, Access), Error> 
     let LoadedConfig { layers, node, .. } = loaded;
     let named = text(layers, BROKER_LISTENER);
     let openid = OpenId::read(&|name| text(layers, name).map(str::to_owned));
-    let openid = openid.map_err(Error::new)?;
+    let mut openid = openid.map_err(Error::new)?;
+    if let Some(openid) = &mut openid {
+        let prefix = "klamm.console.oidc.";
+        openid.follow(secrets(layers, prefix, prefix));
+    }
     let listeners = node
         .advertised_broker_listeners
         .iter()

@@ -108,7 +108,9 @@ pub(crate) fn open_store(loaded: &LoadedConfig) -> Result<Option<Arc<dyn RemoteS
     if !is_wanted {
         return Ok(None);
     }
-    klamm_remote::open(&remote).map(Some).map_err(Error::new)
+    let keys = settings::secrets(&loaded.layers, "klamm.remote.", "klamm.remote.");
+    let store = klamm_remote::open_following(&remote, &[keys]);
+    store.map(Some).map_err(Error::new)
 }
 
 fn start_balancer(server: &Server) -> ServiceHandle {

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use klamm_config::Listener;
 use klamm_config::load::LoadedConfig;
+use klamm_net::Secrets;
 use klamm_rest::{Config, ConfigError, Server};
 use tokio::sync::oneshot;
 
@@ -25,6 +26,10 @@ impl Configurable for Config {
 
     fn is_unknown(error: &ConfigError) -> bool {
         matches!(error, ConfigError::Unknown(_))
+    }
+
+    fn follow_secrets(&mut self, secrets: Secrets) {
+        self.follow(secrets);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use klamm_config::Layers;
+use klamm_config::{Layers, Values};
 use klamm_net::Secrets;
 use klamm_text::properties;
 use klamm_text::providers::Providers;
@@ -27,8 +27,8 @@ pub trait Configurable {
     /// Whether the service has no setting of that name.
     fn is_unknown(error: &Self::Refusal) -> bool;
 
-    /// Takes the source of the settings that come from config providers. Only a service with a login needs it.
-    fn follow_secrets(&mut self, _secrets: Secrets) {}
+    /// Takes the source of the settings that come from config providers.
+    fn follow_secrets(&mut self, secrets: Secrets);
 
     /// Takes pairs of an environment variable and its setting. An empty variable counts as unset.
     fn set_from_environment(&mut self, variables: &[(&str, &str)]) -> Result<(), Error> {
@@ -105,6 +105,21 @@ pub(super) fn text<'l>(layers: &'l Layers, name: &str) -> Option<&'l str> {
         .text(name)
         .map(str::trim)
         .filter(|text| !text.is_empty())
+}
+
+/// Returns the node's settings with the prefix `from` that come from config providers, with `to` in its place.
+pub(super) fn secrets(layers: &Layers, from: &str, to: &str) -> Secrets {
+    let mut initial = Values::new();
+    let mut texts = Values::new();
+    for (name, text) in layers.variables() {
+        if let (Some(rest), Some(value)) = (name.strip_prefix(from), layers.file().get(name)) {
+            initial.insert(format!("{to}{rest}"), value.clone());
+            texts.insert(format!("{to}{rest}"), text.clone());
+        }
+    }
+
+    let providers = layers.file_providers();
+    Secrets::resolving(initial, texts, move |text| providers.resolve(text))
 }
 
 /// Reads a file in the format of Java's properties.

@@ -12,7 +12,7 @@ use klamm_registry::{Client, Guid};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::settings::text;
+use super::settings::{secrets, text};
 use super::thread::block_on;
 
 /// The broker's setting that names the registry.
@@ -151,7 +151,11 @@ fn client(layers: &Layers, url: &str) -> Result<Client, String> {
         stores.map(|(name, value)| (format!("schema.registry.ssl.{name}"), value.as_str())),
     );
 
-    let client =
-        Client::from_properties(settings.iter().map(|(name, value)| (name.as_str(), *value)));
+    let sources = [
+        secrets(layers, "confluent.", ""),
+        secrets(layers, "confluent.ssl.", "schema.registry.ssl."),
+    ];
+    let settings = settings.iter().map(|(name, value)| (name.as_str(), *value));
+    let client = Client::following(settings, &sources, "");
     client.map_err(|error| format!("the broker cannot use the schema registry: {error}"))
 }

@@ -20,6 +20,7 @@ use url::Url;
 
 use self::failure::Failure;
 use self::nodes::Preference;
+use self::settings::Login;
 use crate::error::Error;
 use crate::languages::{Import, Parsed};
 use crate::limits::{ANSWER_BYTES_MAX, IMPORTS_MAX};
@@ -40,8 +41,8 @@ pub struct Client {
     requester: Requester,
     nodes: Vec<Url>,
     preference: Preference,
-    /// The `Authorization` of the settings. The login in a node's URL overrides it.
-    login: Option<HeaderValue>,
+    /// The credentials in the settings. The login in a node's URL overrides them.
+    login: Option<Login>,
     /// A function that answers the requests in this process, in place of HTTP.
     local: Option<local::LocalHandler>,
     /// The `Authorization` of the user for whom a server calls.
@@ -325,7 +326,7 @@ impl Client {
         }
 
         let login = if url.username().is_empty() {
-            self.login.clone()
+            self.login.as_ref()
         } else {
             None
         };
@@ -334,7 +335,7 @@ impl Client {
             .headers
             .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
         if let Some(login) = login {
-            request.headers.insert(AUTHORIZATION, login);
+            request.headers.insert(AUTHORIZATION, login.header().await?);
         }
         if !body.is_null() {
             request.body = body.to_string().into_bytes();

@@ -14,6 +14,7 @@ use klamm_client::Admin;
 use klamm_operations::time::{ParseError, format_time, parse_duration};
 use klamm_operations::units::shown_bytes;
 use klamm_remote::StoreLocation;
+use klamm_text::providers::Providers;
 
 pub(crate) use self::restore::Restore;
 use crate::connection::Connection;
@@ -279,10 +280,17 @@ impl StoreOptions {
                         klamm_config::Name::Known(_)
                     )
             };
-            let own = file.into_iter().filter(|property| is_own(&property.key));
-            values.extend(
-                own.map(|property| (whole(&property.key), property.value.trim().to_owned())),
-            );
+            let setting = |name: &str| Some(&*file.iter().rfind(|line| line.key == name)?.value);
+            let providers = Providers::new(setting);
+            for line in file.iter().filter(|line| is_own(&line.key)) {
+                // Without providers, `${a:b}` is part of the value.
+                let resolved = match setting("config.providers") {
+                    Some(_) => providers.resolve(&line.value).context(name)?,
+                    None => None,
+                };
+                let value = resolved.as_ref().unwrap_or(&line.value);
+                values.push((whole(&line.key), value.trim().to_owned()));
+            }
             if values.is_empty() {
                 return Err(Failure::usage(format!(
                     "{} has no {PREFIX}* setting",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use klamm_client::SecuritySettings;
+use klamm_client::unstable::Secrets;
 use klamm_console::{Access, Cluster, OpenId};
 use klamm_text::providers::Providers;
 use klamm_text::{properties, spelling};
@@ -22,6 +23,7 @@ const TYPOS_MAX: usize = 3;
 pub(super) struct Settings {
     path: PathBuf,
     values: BTreeMap<String, String>,
+    pub(super) secrets: Secrets,
 }
 
 /// Reads the file of `--oidc`. One without a provider is refused, since it would leave the console without
@@ -119,9 +121,11 @@ impl Settings {
         }
 
         values.retain(|_, value| !value.is_empty());
+        let written = file.iter().map(|line| (&*line.key, &*line.value));
         Ok(Self {
             path: path.to_owned(),
             values,
+            secrets: Secrets::of_variables(written, move |text| providers.resolve(text)),
         })
     }
 

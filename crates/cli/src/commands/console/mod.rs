@@ -234,7 +234,12 @@ impl Console {
     ) -> Result<Access, Failure> {
         let openid = OpenId::read(&|name| files.iter().flatten().find_map(|file| file.get(name)));
         match openid.map_err(|error| Failure::new(error.to_string()))? {
-            Some(settings) => Ok(Access::OpenId(Box::new(settings))),
+            Some(mut settings) => {
+                for file in files.iter().flatten() {
+                    settings.follow(file.secrets.clone());
+                }
+                Ok(Access::OpenId(Box::new(settings)))
+            }
             None if self.no_login => Ok(Access::Shared),
             None => access(security),
         }
