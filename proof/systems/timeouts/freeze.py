@@ -208,6 +208,10 @@ class Trial:
         waited = time.monotonic() - 1
         becomes(lambda: [name for name in self.stalled(waited) if not has_stock_timeouts(name)], [], 300)
         now = time.monotonic()
+        # The kernel continues a stopped process if its process group is orphaned, which would end every pause.
+        assert run("ps", "-o", "state=", "-p", self.cluster.processes[node].pid) == "T", (
+            "the node has not stayed frozen"
+        )
         return {
             name: {event: client.longest_pause(event, began, now) for event in events_of(name)}
             for name, client in self.clients.items()

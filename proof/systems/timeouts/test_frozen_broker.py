@@ -6,9 +6,13 @@ from contextlib import ExitStack
 
 from timeouts.freeze import Role, Trial, has_stock_timeouts
 
+# Fencing the node takes about 11 s if it is also the active controller. franz-go may then wait 5 s for its next
+# metadata request, which may be queued for another 6 s.
+TUNED_PAUSE_SECONDS_MAX = 23
+
 
 class FrozenBroker(unittest.TestCase):
-    def assert_tuned_clients_recover_first(self, role, libraries=("Java", "librdkafka", "franz-go")):
+    def assert_tuned_clients_recover_first(self, role):
         with ExitStack() as stack:
             trial = Trial(stack)
             node = trial.place(role)
@@ -24,9 +28,9 @@ class FrozenBroker(unittest.TestCase):
         for name, client in trial.clients.items():
             if not has_stock_timeouts(name):
                 self.assertEqual([failure for failure in client.failures if failure.startswith("write")], [], name)
-        for library in libraries:
+        for library in ["Java", "librdkafka", "franz-go"]:
             tuned, default = (max(pauses[f"{library}, {kind}"].values()) for kind in ["tuned", "default"])
-            self.assertLess(tuned, default, library)
+            self.assertLess(tuned, min(default, TUNED_PAUSE_SECONDS_MAX), library)
 
     def test_a_frozen_leader(self):
         self.assert_tuned_clients_recover_first(Role(is_leader=True))
@@ -35,6 +39,5 @@ class FrozenBroker(unittest.TestCase):
         self.assert_tuned_clients_recover_first(Role(is_coordinator=True))
 
     def test_a_frozen_leader_that_is_also_the_coordinator_and_the_active_controller(self):
-        # As the manual shows, franz-go's defaults can be faster here, so its tuned client only has to recover.
         role = Role(is_leader=True, is_coordinator=True, is_controller=True)
-        self.assert_tuned_clients_recover_first(role, ["Java", "librdkafka"])
+        self.assert_tuned_clients_recover_first(role)
