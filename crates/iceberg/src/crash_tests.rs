@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use crate::upkeep::Upkeep;
 use crate::waiter::fuse::Fuse;
 use crate::waiter::{Job, Waiter};
 
-/// A catalog whose commits are steps. One may fail before it happens, or after.
+/// A catalog whose changes are steps. One may fail before it happens, or after.
 struct FusedCatalog {
     inner: Arc<dyn Catalog>,
     fuse: Fuse,
@@ -57,11 +58,15 @@ impl Catalog for FusedCatalog {
     }
 
     fn create(&self, name: &TableName, table: &NewTable) -> Result<(), Error> {
-        self.inner.create(name, table)
+        self.fuse.step()?;
+        self.inner.create(name, table)?;
+        self.fuse.step()
     }
 
     fn remove(&self, name: &TableName, purges: bool) -> Result<DropOutcome, Error> {
-        self.inner.remove(name, purges)
+        self.fuse.step()?;
+        let outcome = self.inner.remove(name, purges)?;
+        self.fuse.step().map(|()| outcome)
     }
 
     fn replace(
@@ -76,19 +81,33 @@ impl Catalog for FusedCatalog {
 
 #[tokio::test]
 async fn a_table_has_the_records_before_its_offset_after_any_crash() {
-    let chosen = env::var("SEEDS").unwrap_or("0..4".to_owned());
-    let (first, end) = chosen.split_once("..").expect("SEEDS is FIRST..END");
-
     let mut crashes = 0;
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    for seed in seeds() {
         let (waiter, _owner) = Waiter::new();
         crashes += Job::start(move || run(seed, waiter))
             .outcome()
             .await
             .unwrap();
     }
-    println!("iceberg: seeds {chosen} passed with {crashes} crashes");
+    println!("iceberg: seeds {:?} passed with {crashes} crashes", seeds());
     assert!(crashes > 0);
+}
+
+pub(crate) fn seeds() -> Range<u64> {
+    let chosen = env::var("SEEDS").unwrap_or("0..4".to_owned());
+    let (first, end) = chosen.split_once("..").expect("SEEDS is FIRST..END");
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+/// Returns the table as a process sees it that crashes when the fuse blows.
+pub(crate) fn fused(table: &Target, fuse: &Fuse) -> Target {
+    let mut doomed = table.clone();
+    doomed.waiter.fuse = fuse.clone();
+    doomed.catalog = Arc::new(FusedCatalog {
+        inner: Arc::clone(&table.catalog),
+        fuse: fuse.clone(),
+    });
+    doomed
 }
 
 /// Writes a topic into a table, and returns the number of crashes.
@@ -107,12 +126,7 @@ fn run(seed: u64, waiter: Waiter) -> u64 {
     while stored_offset(&table) < topic.len() {
         // A new writer first reads the table's files, so later ones need more steps to get anywhere.
         let fuse = Fuse::after(random.below(40 + 5 * crashes));
-        let mut doomed = table.clone();
-        doomed.waiter.fuse = fuse.clone();
-        doomed.catalog = Arc::new(FusedCatalog {
-            inner: Arc::clone(&table.catalog),
-            fuse: fuse.clone(),
-        });
+        let doomed = fused(&table, &fuse);
 
         let mut acknowledged = stored_offset(&table);
         if let Err(error) = write(&doomed, &topic, is_upsert, &mut acknowledged, &mut random) {

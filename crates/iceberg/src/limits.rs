@@ -12,6 +12,10 @@ pub(crate) const PRECISION_MAX: u32 = 38;
 pub(crate) const SAMPLE_RECORDS: usize = 1000;
 /// Bad records of a topic that are remembered until their commit, so that they go to the dead-letter queue once.
 pub(crate) const REJECTED_MAX: usize = 100_000;
+/// The refused keys that a database copy's table remembers. Each commit writes all of them into the table's metadata.
+pub(crate) const REFUSED_KEYS_MAX: usize = 1000;
+/// Rebuilt tables whose rows a worker replaces at the same time. Each needs the memory of a few row groups.
+pub(crate) const REPLACEMENTS_MAX: usize = 4;
 
 /// The rows of one row group, in their form in memory.
 pub(crate) const GROUP_BYTES: usize = 16 << 20;

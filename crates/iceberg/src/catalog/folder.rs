@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{Catalog, DropOutcome, LoadedTable, TableName};
 use crate::files::Access;
-use crate::format::metadata::{MAIN, Metadata, NewTable, Requirement, Update};
+use crate::format::metadata::{LAST_ADDED_SCHEMA, MAIN, Metadata, NewTable, Requirement, Update};
 use crate::limits::OLD_VERSIONS;
 
 const HINT: &str = "version-hint.text";
@@ -340,10 +340,12 @@ fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
             metadata["schemas"].as_array_mut()?.push(json!(schema));
             metadata["last-column-id"] = json!(last_column_id);
         }
-        // This crate sends only the id -1, which stands for the schema that was added last.
-        Update::SetCurrentSchema { .. } => {
-            metadata["current-schema-id"] =
-                metadata["schemas"].as_array()?.last()?["schema-id"].clone();
+        Update::SetCurrentSchema { schema_id } => {
+            let mut schemas = metadata["schemas"].as_array()?.iter();
+            let schema = schemas.rfind(|schema| {
+                *schema_id == LAST_ADDED_SCHEMA || schema["schema-id"] == *schema_id
+            })?;
+            metadata["current-schema-id"] = schema["schema-id"].clone();
         }
         Update::AddSnapshot { snapshot } => {
             metadata["snapshots"].as_array_mut()?.push(json!(snapshot));

@@ -1,6 +1,6 @@
 //! The parts of a table's metadata that a writer needs, and the changes that a catalog makes to it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use klamm_connect_api::Error;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,8 @@ use super::partition::{Partitioner, Spec};
 use super::schema::Schema;
 
 pub(crate) const MAIN: &str = "main";
+/// In a commit, this id stands for the schema that was added last.
+pub(crate) const LAST_ADDED_SCHEMA: i32 = -1;
 
 pub(crate) type Properties = BTreeMap<String, String>;
 
@@ -116,6 +118,21 @@ impl Metadata {
             .saturating_add(1)
     }
 
+    /// Returns the id that a schema has or would get in this table. A catalog does not add a schema that it has.
+    pub(crate) fn id_of(&self, schema: &Schema) -> i32 {
+        let key = |schema: &Schema| BTreeSet::from_iter(schema.identifier_field_ids.clone());
+        let mut known = [self.schema()].into_iter().chain(&self.schemas);
+        known
+            .find(|known| known.fields == schema.fields && key(known) == key(schema))
+            .map_or_else(|| self.next_schema_id(), |known| known.schema_id)
+    }
+
+    /// Makes a schema current in memory only, so that files can be written for the commit that sets it.
+    pub(crate) fn assume_schema(&mut self, schema: &Schema) {
+        self.schemas.insert(0, schema.clone());
+        self.current_schema_id = schema.schema_id;
+    }
+
     pub(crate) fn partitioner(&self, spec_id: i32) -> Result<Partitioner, Error> {
         let spec = self
             .partition_specs
@@ -218,7 +235,6 @@ pub(crate) enum Update {
         schema: Schema,
         last_column_id: i32,
     },
-    /// −1 is the schema that was added last.
     SetCurrentSchema {
         schema_id: i32,
     },

@@ -5,7 +5,7 @@
 //! A column's mark names the column of the source database whose values it has. A copy is a sink whose tables have
 //! exactly the columns of their source.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use klamm_columns::plan::{Column, FieldTarget, Fields, Mark, Plan, Policy};
 use klamm_connect_api::Error;
@@ -58,6 +58,17 @@ impl Marks {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.columns.is_empty() && self.dropped.is_empty()
+    }
+
+    /// Returns the marks for a table in which the columns have other ids.
+    pub(crate) fn renumbered(&self, ids: &HashMap<i32, i32>) -> Self {
+        let columns = self.columns.iter();
+        Self {
+            columns: columns
+                .filter_map(|(id, mark)| Some((*ids.get(id)?, *mark)))
+                .collect(),
+            ..Self::new(&self.topic)
+        }
     }
 
     pub(crate) fn property(&self) -> (String, String) {

@@ -10,17 +10,21 @@
 
 use std::sync::Arc;
 
-use klamm_columns::copy::{Definition, Destination, is_alike, is_definition, signature};
+use klamm_columns::copy::{
+    Definition, Destination, is_alike, is_complete, is_definition, signature,
+};
 use klamm_connect_api::{Error, SinkRecord};
 
 use super::feed::Feed;
+use super::rebuilding::Rebuild;
 use super::rows::{self, Rows};
 use super::settings::Settings;
 use crate::limits::SCHEMA_ATTEMPTS;
 use crate::records::evolve::NeededColumns;
+use crate::records::names::field_name;
 use crate::records::shape::Shape;
 use crate::table::Target;
-use crate::table::writer::{COPY_MARK, Columns};
+use crate::table::writer::Columns;
 use crate::upkeep::removal;
 use crate::waiter::Job;
 
@@ -55,6 +59,9 @@ impl Feed {
             if let Some(definition) = run.iter().find_map(|record| Definition::of(record)) {
                 self.align(copy, definition, first.offset).await?;
             }
+            if let Some(record) = run.iter().find(|record| is_complete(record)) {
+                self.note_completion(record.offset + 1).await?;
+            }
 
             // A record with only a definition makes no row. A key with another signature than the table's matches no
             // row.
@@ -68,10 +75,39 @@ impl Feed {
         Ok(())
     }
 
+    /// Notes a record that the table cannot store, so that the records after it go on.
+    pub(super) fn refuse(&mut self, record: &SinkRecord, error: Error) -> Result<(), Error> {
+        if Definition::of(record).is_some() {
+            if self.span.refusals.is_empty() {
+                tracing::warn!("the table {} lacks a row: {error}", self.target.name);
+            }
+            self.span.refusals.add(record, &error);
+        } else if self.has_key_columns(record) {
+            // The table cannot express the key of this delete, so it has no such row.
+            self.span.refusals.remove(record);
+        } else {
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// Whether the table's identifier fields are those of the record's key, which another engine can change.
+    fn has_key_columns(&self, record: &SinkRecord) -> bool {
+        let columns = self.rows.as_ref().and_then(|rows| rows.columns.as_ref());
+        let (Some(columns), Some(key)) = (columns, &record.key.schema) else {
+            return false;
+        };
+        let schema = &columns.shape.schema;
+        let ids = &schema.identifier_field_ids;
+        let mut identifiers = schema.fields.iter().filter(|field| ids.contains(&field.id));
+        ids.len() == key.fields().len()
+            && identifiers.all(|column| key.field_index(field_name(column)).is_some())
+    }
+
     /// Returns the signature of the table's key. `None` while there is no table, or it is not loaded.
     fn table_key(&self, copy: &Destination) -> Result<Option<u32>, Error> {
         match self.rows.as_ref().and_then(|rows| rows.columns.as_ref()) {
-            Some(columns) => key_of(copy, &self.target, columns.copy_mark.as_deref()),
+            Some(columns) => key_of(copy, self.written(), columns.copy_mark.as_deref()),
             None => Ok(None),
         }
     }
@@ -96,7 +132,7 @@ impl Feed {
         let wanted = NeededColumns::of_definition(definition)?;
         let key = signature(definition.key);
         let present = rows.columns.clone();
-        // Another type of key needs a new table, and the source then sends all rows again. Otherwise the table fits
+        // Another type of key needs a rebuild, and the source then sends all rows again. Otherwise the table fits
         // if giving it exactly the wanted columns would change nothing.
         let replaces = self.table_key(copy)?.is_some_and(|present| present != key);
         let is_fit = match present {
@@ -114,10 +150,15 @@ impl Feed {
             }
 
             let settings = Arc::clone(&self.settings);
-            let target = self.target.clone();
+            if replaces {
+                self.rebuild = Some(Rebuild::new(&self.target));
+                self.forget_table();
+            }
+            let target = self.written().clone();
             // The mark is a property of the table that names the copy, the topic and the key's signature.
             let mark = copy.mark(&target.topic, key);
             let work = move || {
+                // This is the shadow table, which an earlier key may have filled.
                 if replaces {
                     removal::remove(&target)?;
                 }
@@ -125,9 +166,6 @@ impl Feed {
             };
             let columns = Job::start(work).outcome().await??;
 
-            if replaces {
-                self.forget_table();
-            }
             self.rows = Some(Rows::new(
                 Arc::clone(&self.settings),
                 &self.target.topic,
@@ -142,20 +180,11 @@ impl Feed {
     }
 }
 
-/// Drops a table from before a rebuild, or of an earlier copy. Returns whether it did, and fails if
-/// the table is not the copy's.
-pub(super) fn remove_if_stale(copy: &Destination, target: &Target) -> Result<bool, Error> {
-    let Some(table) = target.open_unchecked()? else {
-        return Ok(false);
-    };
-    let mark = table.metadata.properties.get(COPY_MARK);
-    if key_of(copy, target, mark.map(String::as_str))?.is_some() {
-        return Ok(false);
-    }
-    removal::remove(target).map(|_| true)
-}
-
-fn key_of(copy: &Destination, target: &Target, mark: Option<&str>) -> Result<Option<u32>, Error> {
+pub(super) fn key_of(
+    copy: &Destination,
+    target: &Target,
+    mark: Option<&str>,
+) -> Result<Option<u32>, Error> {
     copy.key_in(
         &target.name.to_string(),
         &target.topic,

@@ -19,23 +19,28 @@ use serde_json::{Value, json};
 
 use super::expiry::Expiry;
 use super::outgrown::{self, Needs};
+use super::rebuilding::Rebuild;
 use super::resume::{self, Resume};
 use super::rows::{AddOutcome, Rows};
 use super::settings::Settings;
-use super::{beginning, copying, unmet};
+use super::{beginning, unmet};
 use crate::limits::{
     BACKOFF_MAX, CHECK_INTERVAL, CLOCK_SKEW_MAX, FIRST_COMMIT, KEY_SHOWN_CHARS_MAX, REJECTED_MAX,
     REPORTED_ERROR_BYTES, ROOM_WAIT,
 };
 use crate::table::Target;
 use crate::table::mark::{self, Mark, Offsets};
+use crate::table::refusals::Refusals;
 use crate::table::writer::{Columns, Figures, Progress, Span, Writer};
 use crate::waiter::Job;
 
 pub(super) struct Feed {
     pub(super) settings: Arc<Settings>,
-    context: SinkTaskContext,
+    pub(super) context: SinkTaskContext,
+    /// The table that readers use.
     pub(super) target: Target,
+    /// While a copy rebuilds the table, the rows, the offsets and the writer are those of its shadow table.
+    pub(super) rebuild: Option<Rebuild>,
     pub(super) partitions: BTreeSet<i32>,
     /// `None` until the table is loaded. The partitions are paused meanwhile.
     pub(super) rows: Option<Rows>,
@@ -70,18 +75,21 @@ pub(super) struct Feed {
     error: Option<String>,
 }
 
-enum JobOutcome {
+pub(super) enum JobOutcome {
     Loaded {
         /// `None` if there is no table yet.
         columns: Option<Arc<Columns>>,
         mark: Mark,
         /// The warning of settings that the table does not follow.
         unmet: Option<String>,
+        rebuild: Option<Box<Rebuild>>,
     },
     Checked {
         has_table: bool,
     },
     Written(Progress),
+    /// The served table has got the content of the shadow table.
+    Replaced,
 }
 
 impl Feed {
@@ -91,6 +99,7 @@ impl Feed {
             context: context.clone(),
             writer: Some(Writer::new(target.clone(), settings.shaping.is_upsert)),
             target,
+            rebuild: None,
             partitions: BTreeSet::new(),
             rows: None,
             span: Span::default(),
@@ -139,11 +148,20 @@ impl Feed {
         self.context.pause(&self.assigned());
     }
 
-    /// Forgets a table that was dropped. Its successor has none of its offsets and keys.
+    /// Returns the table that gets the records.
+    pub(super) fn written(&self) -> &Target {
+        self.rebuild
+            .as_ref()
+            .map_or(&self.target, |rebuild| &rebuild.shadow)
+    }
+
+    /// Forgets the table that was written so far. Its successor has none of its offsets and keys.
     pub(super) fn forget_table(&mut self) {
         self.span.from.clear();
+        self.span.refusals = Refusals::default();
+        let written = self.written().clone();
         if let Some(writer) = &mut self.writer {
-            *writer = Writer::new(self.target.clone(), self.settings.shaping.is_upsert);
+            *writer = Writer::new(written, self.settings.shaping.is_upsert);
         }
     }
 
@@ -263,17 +281,19 @@ impl Feed {
 
             // Only the first record is added. The later ones help to infer the types of new columns.
             match rows.add(records) {
-                Ok(AddOutcome::Row) => {}
+                Ok(AddOutcome::Row) => self.span.refusals.remove(record),
                 Ok(AddOutcome::Rescued(reason)) => self.warn_of_rescue(&reason),
                 Ok(AddOutcome::Tombstone) => self.context.warnings().set(
                     "tombstones",
-                    "records without a value produce no row; mode=upsert deletes by them, and \
-                     kafka.columns=key keeps them",
+                    "records without a value produce no row; mode=upsert treats them as deletes, and kafka.columns=key \
+                     keeps them",
                 ),
                 Ok(AddOutcome::Needs(wanted)) => {
                     // The waiting rows were made for the old columns, and are read again unless they fit the new
                     // ones.
-                    match rows.prepare_table(&self.target, wanted).await {
+                    let rebuild = self.rebuild.as_ref();
+                    let written = rebuild.map_or(&self.target, |rebuild| &rebuild.shadow);
+                    match rows.prepare_table(written, wanted).await {
                         Ok(_) if rows.has_skipped_deletes => self.rewind(),
                         Ok(new)
                             if rows
@@ -289,10 +309,8 @@ impl Feed {
                     continue;
                 }
                 Err(error) if !error.is_data() => return Err(error),
-                // A copy must not lack a row, so it has no dead letters. Its table waits instead.
-                Err(error) if self.settings.copy.is_some() => {
-                    return Err(self.explain(record, &error, Needs::new()).await);
-                }
+                // A copy has no dead letters. Its table waits for the key's next record instead.
+                Err(error) if self.settings.copy.is_some() => self.refuse(record, error)?,
                 Err(_)
                     if self
                         .rejected
@@ -329,7 +347,8 @@ impl Feed {
         }
 
         message += &format!(
-            ". Its schema needs {}; klamm table rebuild {} applies that, unless the setting columns has other types",
+            ". Its schema needs {}; klamm table rebuild {} applies that, unless the columns setting declares other \
+             types",
             outgrown::declarations(&needs),
             self.target.topic
         );
@@ -341,8 +360,9 @@ impl Feed {
             match Job::start(storing).outcome().await.flatten() {
                 Ok(()) => self.stored_needs = needs,
                 Err(error) => {
-                    message +=
-                        &format!(". Give it --columns, since they could not be stored: {error}");
+                    message += &format!(
+                        ". Pass these types with --columns, since they could not be stored: {error}"
+                    );
                 }
             }
         }
@@ -396,7 +416,8 @@ impl Feed {
             let table = &self.target.name;
             let column = self.settings.declared.rescue.as_deref().unwrap_or_default();
             let message = format!(
-                "the table {table} has values in its column {column}, such as for {reason}"
+                "the table {table} has values in its column {column} that did not fit their own columns, such as for \
+                 {reason}"
             );
             self.context
                 .warnings()
@@ -474,7 +495,9 @@ impl Feed {
                 columns,
                 mark,
                 unmet,
+                rebuild,
             }) => {
+                self.rebuild = rebuild.map(|rebuild| *rebuild);
                 let subject = format!("settings of {}", self.target.topic);
                 match unmet {
                     Some(message) => self.context.warnings().set(&subject, &message),
@@ -496,6 +519,7 @@ impl Feed {
                     self.rewind();
                 }
             }
+            Ok(JobOutcome::Replaced) => self.note_health(),
             // The files are written, and wait for a later commit.
             Ok(JobOutcome::Written(Progress::Staged)) => {}
             // The table has other offsets, columns or keys than the rows were made for.
@@ -556,6 +580,7 @@ impl Feed {
         columns: Option<Arc<Columns>>,
         mut mark: Mark,
     ) -> Result<(), Error> {
+        self.extend_rebuild().await?;
         let context = &self.context;
         let epoch_ends = resume::check_epochs(context, self.assigned(), &mark).await?;
         beginning::check(
@@ -593,6 +618,7 @@ impl Feed {
             to: offsets,
             witnesses,
             lost_starts: mark.lost_starts,
+            refusals: mark.refusals,
         };
 
         self.rows = Some(Rows::new(Arc::clone(&self.settings), topic, columns));
@@ -610,6 +636,11 @@ impl Feed {
                 .await;
         }
 
+        if !self.is_busy()
+            && let Err(error) = self.finish_rebuild().await
+        {
+            return self.recover(error);
+        }
         if self.is_busy() || self.partitions.is_empty() {
             return Ok(());
         }
@@ -649,11 +680,10 @@ impl Feed {
         let settings = Arc::clone(&self.settings);
 
         self.start(move |writer| {
-            // A copy drops a table from before a rebuild, and the writer must then forget that table's keys.
-            if let Some(copy) = &settings.copy && copying::remove_if_stale(copy, &target)? {
-                let is_upsert = true;
-                *writer = Writer::new(target.clone(), is_upsert);
-            }
+            let rebuild = match &settings.copy {
+                Some(copy) => Rebuild::recover(copy, &target, writer)?.map(Box::new),
+                None => None,
+            };
 
             let table = writer.load()?;
             let mark = table.map(|table| table.mark()).transpose()?.unwrap_or_default();
@@ -676,13 +706,15 @@ impl Feed {
             let must_be_unused = is_own_table && mark.snapshot.is_none();
             match topics.find(|topic| must_be_unused && *topic != target.topic) {
                 Some(other) => Err(Error::halt(format!(
-                    "the table {} has the records of {other}; give {} another one with the setting table",
+                    "the table {} already has the records of {other}; use the table setting to give {} a different \
+                     table",
                     target.name, target.topic
                 ))),
                 None => Ok(JobOutcome::Loaded {
                     columns: table.map(|table| Columns::of(table, &settings.declared)).transpose()?,
                     unmet: table.map(|table| unmet::settings(&settings, table)).transpose()?.flatten(),
                     mark,
+                    rebuild,
                 }),
             }
         });
@@ -731,7 +763,7 @@ impl Feed {
         });
     }
 
-    fn start(
+    pub(super) fn start(
         &mut self,
         work: impl FnOnce(&mut Writer) -> Result<JobOutcome, Error> + Send + 'static,
     ) {
@@ -759,7 +791,7 @@ impl Feed {
             bytes,
             commit_ms,
         } = self.figures;
-        json!({
+        let mut facts = json!({
             "topic": self.target.topic,
             "table": self.target.name.to_string(),
             "rows": rows,
@@ -768,8 +800,12 @@ impl Feed {
             "commit_ms": commit_ms,
             "lag": self.rows.as_ref().and(self.partitions.iter().map(lag).sum::<Option<i64>>()),
             "waiting_since_ms": self.waiting_since_ms.into_iter().flatten().min(),
-            "error": self.error,
-        })
+            "error": self.error.clone().or_else(|| self.span.refusals.report()),
+        });
+        if self.rebuild.is_some() {
+            facts["is_migrating"] = true.into();
+        }
+        facts
     }
 }
 

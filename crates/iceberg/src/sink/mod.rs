@@ -3,10 +3,13 @@
 
 mod beginning;
 mod copying;
+#[cfg(test)]
+mod crash_tests;
 mod expiry;
 mod feed;
 pub(crate) mod outgrown;
 mod proposal;
+mod rebuilding;
 mod resume;
 mod rows;
 pub(crate) mod settings;
@@ -158,11 +161,10 @@ fn change_mark(target: &Target, change: &dyn Fn(&mut Mark)) -> Result<bool, Erro
         return Ok(false);
     };
     table.commit(Draft::new(false), &mut |table, draft| {
-        let offsets = Mark::stored(&table.metadata, &target.topic)
-            .unwrap_or_default()
-            .offsets;
+        let stored = Mark::stored(&table.metadata, &target.topic).unwrap_or_default();
         change(draft.mark.insert(Mark {
-            offsets,
+            offsets: stored.offsets,
+            refusals: stored.refusals,
             ..Mark::default()
         }));
         Ok(true)

@@ -199,8 +199,8 @@ impl Task {
         };
         if let Some((topic, mut job)) = self.running_upkeep.take_if(|(_, job)| job.is_done()) {
             let (upkeep, outcome) = job.outcome().await?;
-            // The copy of a database may replace a table, which halts its upkeep. That one is dropped here, and the
-            // next call makes one for the new table.
+            // The copy of a database drops its shadow tables, which halts their upkeep. That one is dropped here, and
+            // the next call makes one for the table that is written now.
             if self.settings.copy.is_some() && outcome.as_ref().is_err_and(Error::is_halt) {
                 return Ok(());
             }
@@ -226,10 +226,10 @@ impl Task {
         }
 
         // Only the task with a topic's partition 0 runs its upkeep.
-        self.upkeeps.retain(|topic, _| {
-            self.feeds
-                .get(topic)
-                .is_some_and(|feed| feed.partitions.contains(&0))
+        self.upkeeps.retain(|topic, (_, upkeep)| {
+            self.feeds.get(topic).is_some_and(|feed| {
+                feed.partitions.contains(&0) && feed.written().name == upkeep.target.name
+            })
         });
         for (topic, feed) in self
             .feeds
@@ -244,7 +244,7 @@ impl Task {
             let new = || {
                 (
                     Instant::now() + interval,
-                    Upkeep::new(feed.target.clone(), orphan_age),
+                    Upkeep::new(feed.written().clone(), orphan_age),
                 )
             };
             self.upkeeps.entry(Arc::clone(topic)).or_insert_with(new);
@@ -254,6 +254,8 @@ impl Task {
             .upkeeps
             .iter()
             .filter(|(_, (due, _))| *due <= Instant::now())
+            // The upkeep could remove the files of a shadow table while they are being copied.
+            .filter(|(topic, _)| !self.feeds[*topic].may_be_replacing())
             .min_by_key(|(_, (due, _))| *due);
         if let Some(topic) = due.map(|(topic, _)| Arc::clone(topic))
             && let Ok(turn) = UPKEEP_TURN.try_acquire()

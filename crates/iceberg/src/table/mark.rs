@@ -10,6 +10,7 @@ use klamm_connect_api::Error;
 use serde::{Deserialize, Serialize};
 
 use super::Target;
+use super::refusals::Refusals;
 use crate::format::metadata::{Metadata, Properties, Snapshot};
 
 pub(crate) const PREFIX: &str = "klamm.offsets.";
@@ -49,6 +50,9 @@ pub(crate) struct Mark {
     /// The offsets at which an upsert's table began, since retention had deleted the earlier records.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) lost_starts: Offsets,
+    /// The rows before the offsets that a database copy's table could not store.
+    #[serde(default, skip_serializing_if = "Refusals::is_empty")]
+    pub(crate) refusals: Refusals,
 }
 
 impl Mark {
@@ -65,6 +69,7 @@ impl Mark {
         serde_json::json!(Self {
             witnesses: BTreeMap::new(),
             lost_starts: Offsets::new(),
+            refusals: Refusals::default(),
             ..self.clone()
         })
         .to_string()

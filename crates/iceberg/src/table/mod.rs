@@ -6,6 +6,8 @@
 mod index;
 pub(crate) mod mark;
 pub(crate) mod output;
+pub(crate) mod refusals;
+mod replacement;
 pub(crate) mod snapshot;
 pub(crate) mod stamp;
 pub(crate) mod tombstones;
@@ -24,14 +26,11 @@ use crate::catalog::{Catalog, LoadedTable, TableName};
 use crate::files::Files;
 use crate::format::manifest::{self, Entry, Status};
 use crate::format::manifest_list::{self, Manifest};
-use crate::format::metadata::{Metadata, Requirement, Snapshot, Update};
+use crate::format::metadata::{LAST_ADDED_SCHEMA, Metadata, Requirement, Snapshot, Update};
 use crate::format::schema::Schema;
 use crate::records::names::{MAPPING, Names};
 use crate::records::shape::Shape;
 use crate::waiter::Waiter;
-
-/// In a commit, this id stands for the schema that was added last.
-const LAST_ADDED_SCHEMA: i32 = -1;
 
 /// A topic, its table, and the means to reach the table.
 #[derive(Clone)]
@@ -139,50 +138,51 @@ impl Table {
             marks,
             ..
         } = shape;
-        let current_schema_id = self.metadata.schema().schema_id;
-        let last_id = self.metadata.last_column_id;
+        let (requirements, mut updates) = self.schema_change(&schema);
 
-        let mut updates = vec![set_mapping(&schema, &names)];
+        // The schema goes before the properties that name its columns.
+        updates.push(set_mapping(&schema, &names));
         if let Some(marks) = marks.filter(|marks| !marks.is_empty()) {
             updates.push(Update::SetProperties {
                 updates: [marks.property()].into(),
             });
         }
-        if schema != *self.metadata.schema() {
-            // The last id never falls, so that the id of a dropped column is not used again.
-            let last_column_id = schema
-                .all_fields()
-                .iter()
-                .map(|field| field.id)
-                .fold(last_id, i32::max);
-            let schema = Schema {
-                schema_id: self.metadata.next_schema_id(),
-                ..schema
-            };
-            // The schema goes before the properties that name its columns.
-            updates.splice(
-                ..0,
-                [
-                    Update::AddSchema {
-                        schema,
-                        last_column_id,
-                    },
-                    Update::SetCurrentSchema {
-                        schema_id: LAST_ADDED_SCHEMA,
-                    },
-                ],
-            );
-        }
+        self.update(requirements, &updates)
+    }
 
-        self.update(
+    /// Returns the requirements and the updates of a commit that makes this schema the current one.
+    fn schema_change(&self, schema: &Schema) -> (Vec<Requirement>, Vec<Update>) {
+        let current_schema_id = self.metadata.schema().schema_id;
+        let last_id = self.metadata.last_column_id;
+        let requirements = vec![
+            Requirement::Schema { current_schema_id },
+            Requirement::LastField {
+                last_assigned_field_id: last_id,
+            },
+        ];
+
+        let schema_id = self.metadata.id_of(schema);
+        let updates = if schema_id == current_schema_id {
+            Vec::new()
+        } else if schema_id != self.metadata.next_schema_id() {
+            vec![Update::SetCurrentSchema { schema_id }]
+        } else {
+            // The last id never falls, so that the id of a dropped column is not used again.
+            let ids = schema.all_fields().into_iter().map(|field| field.id);
             vec![
-                Requirement::Schema { current_schema_id },
-                Requirement::LastField {
-                    last_assigned_field_id: last_id,
+                Update::AddSchema {
+                    schema: Schema {
+                        schema_id,
+                        ..schema.clone()
+                    },
+                    last_column_id: ids.fold(last_id, i32::max),
                 },
-            ],
-            &updates,
-        )
+                Update::SetCurrentSchema {
+                    schema_id: LAST_ADDED_SCHEMA,
+                },
+            ]
+        };
+        (requirements, updates)
     }
 
     /// Returns the manifests of the current snapshot.

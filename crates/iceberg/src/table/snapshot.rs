@@ -12,6 +12,7 @@ use super::mark::{self, Mark};
 use crate::format::manifest::{self, Content, DataFile, Entry, Status};
 use crate::format::manifest_list::{self, Manifest};
 use crate::format::metadata::{MAIN, Properties, Reference, Requirement, Snapshot, Update};
+use crate::format::schema::Schema;
 use crate::limits::{COMMIT_TIME_MAX, MANIFEST_FILES};
 
 /// The property with the time before which unreferenced files may have been removed. No commit adds such a file.
@@ -36,6 +37,8 @@ pub(crate) struct Draft {
     /// The topic's new offsets, if the snapshot moves them.
     pub(crate) mark: Option<Mark>,
     pub(crate) properties: Properties,
+    /// The schema that becomes current with the snapshot.
+    pub(super) schema: Option<Schema>,
 }
 
 impl Draft {
@@ -50,6 +53,7 @@ impl Draft {
             oldest_file_ms: i64::MAX,
             mark: None,
             properties: Properties::new(),
+            schema: None,
         }
     }
 
@@ -166,7 +170,7 @@ impl Draft {
         let count = |name: &str| self.counts.get(name).copied().unwrap_or(0);
         let operation = match (
             self.is_rewrite,
-            count("added-delete-files") > 0,
+            count("added-delete-files") + count("deleted-data-files") > 0,
             count("added-data-files") > 0,
         ) {
             (true, ..) => "replace",
@@ -246,7 +250,7 @@ impl Table {
             }
             if began.elapsed() > COMMIT_TIME_MAX {
                 return Err(Error::retriable(format!(
-                    "other writers of {} have kept committing first for {COMMIT_TIME_MAX:?}",
+                    "commits to {} have kept conflicting with other writers for {COMMIT_TIME_MAX:?}",
                     self.target.name
                 )));
             }
@@ -346,6 +350,7 @@ impl Table {
             draft.properties.insert(name, json!(mark).to_string());
         }
 
+        let schema = draft.schema.as_ref().unwrap_or(self.metadata.schema());
         let snapshot = Snapshot {
             snapshot_id: draft.id,
             parent_snapshot_id: parent.map(|parent| parent.snapshot_id),
@@ -354,23 +359,24 @@ impl Table {
             timestamp_ms: crate::now_ms().max(self.metadata.last_updated_ms),
             manifest_list: manifest_list.clone(),
             summary: serde_json::value::to_raw_value(&summary).ok(),
-            schema_id: Some(self.metadata.schema().schema_id),
+            schema_id: Some(self.metadata.id_of(schema)),
         };
         self.files.write_all(vec![(
             manifest_list.clone(),
             manifest_list::encode(&snapshot, &manifests),
         )])?;
 
-        let requirements = vec![
-            Requirement::Reference {
-                r#ref: MAIN.to_owned(),
-                snapshot_id: snapshot.parent_snapshot_id,
-            },
-            Requirement::Schema {
-                current_schema_id: self.metadata.schema().schema_id,
-            },
-        ];
-        let mut updates = vec![Update::AddSnapshot { snapshot }, self.move_main(draft.id)];
+        let (mut requirements, mut updates) = if let Some(schema) = &draft.schema {
+            self.schema_change(schema)
+        } else {
+            let current_schema_id = self.metadata.schema().schema_id;
+            (vec![Requirement::Schema { current_schema_id }], Vec::new())
+        };
+        requirements.push(Requirement::Reference {
+            r#ref: MAIN.to_owned(),
+            snapshot_id: snapshot.parent_snapshot_id,
+        });
+        updates.extend([Update::AddSnapshot { snapshot }, self.move_main(draft.id)]);
         if !draft.properties.is_empty() {
             updates.push(Update::SetProperties {
                 updates: draft.properties,

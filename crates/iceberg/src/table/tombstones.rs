@@ -90,6 +90,13 @@ pub(super) fn add(
     Ok(())
 }
 
+/// Makes a commit forget all deleted keys.
+pub(super) fn clear(draft: &mut Draft) {
+    draft
+        .properties
+        .insert(PROPERTY.to_owned(), "[]".to_owned());
+}
+
 impl Tombstones {
     /// A missing file has no rows: another engine's removal of orphans does not know the property.
     pub(super) fn scan(&self, table: &Table, visit: Visit<'_>) -> Result<(), Error> {
@@ -105,7 +112,7 @@ impl Tombstones {
         match read::scan(&table.files, &file, None, visit) {
             Err(_) if !table.files.exists(&self.path)? => {
                 tracing::warn!(
-                    "{} is gone, so an older record may bring back a deleted key",
+                    "the tombstone file {} is gone, so an older record may bring back a deleted key",
                     self.path
                 );
                 Ok(())

@@ -12,6 +12,7 @@ use klamm_connect_api::{Error, SinkRecord};
 
 use super::mark::{Mark, Offsets, Witness};
 use super::output::Output;
+use super::refusals::Refusals;
 use super::snapshot::Draft;
 use super::stamp::Stamp;
 use super::upsert::{Key, ReducedBatch, Upserts, slice};
@@ -58,6 +59,7 @@ pub(crate) struct Span {
     pub(crate) to: Offsets,
     pub(crate) witnesses: BTreeMap<i32, Witness>,
     pub(crate) lost_starts: Offsets,
+    pub(crate) refusals: Refusals,
 }
 
 pub(crate) enum Progress {
@@ -78,7 +80,7 @@ pub(crate) struct Figures {
 }
 
 pub(crate) struct Writer {
-    target: Target,
+    pub(crate) target: Target,
     is_upsert: bool,
     table: Option<Table>,
     upserts: Option<Upserts>,
@@ -292,12 +294,13 @@ fn advanced(table: &Table, span: &Span) -> Result<Option<Mark>, Error> {
     mark.lost_starts.extend(&span.lost_starts);
     Ok(Some(Mark {
         topic_id: span.topic_id.clone().or(mark.topic_id),
+        refusals: span.refusals.clone(),
         ..mark
     }))
 }
 
 /// Writes one file after the other, so the count of partitions costs no memory.
-fn write_files(
+pub(super) fn write_files(
     table: &Table,
     bytes: &Bytes,
     mut rows: Vec<Range<u32>>,

@@ -15,7 +15,7 @@ use crate::table::view::View;
 use crate::table::{Table, Target};
 
 pub(crate) struct Upkeep {
-    target: Target,
+    pub(crate) target: Target,
     /// `None` if the catalog removes unneeded files itself.
     orphan_age: Option<Duration>,
     table: Option<Table>,
@@ -75,7 +75,7 @@ impl Upkeep {
             match schemas::remove_unused(table) {
                 Err(error) if !error.is_retriable() => {
                     tracing::warn!(
-                        "the table {} keeps its unused schemas: {error}",
+                        "cannot remove the unused schemas of table {}: {error}",
                         self.target.name
                     );
                     self.keeps_schemas = true;

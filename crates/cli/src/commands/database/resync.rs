@@ -58,7 +58,10 @@ impl Resync {
         let copy = worker::find(&self.api, &self.name).await?;
         if self.restart {
             self.restart(&copy).await?;
-            return output.line(format!("copy {} reads all tables again", self.name));
+            return output.line(format!(
+                "database copy {} will snapshot all tables again",
+                self.name
+            ));
         }
 
         let status = copy.status(now_ms());
@@ -68,15 +71,18 @@ impl Resync {
             let admin = self.connection.admin()?;
             self.caution.confirm(|| {
                 format!(
-                    "These tables are filled from scratch. Until that is done, a SQL target keeps their old rows, and \
-                     an Iceberg target lacks them:{}",
+                    "These tables will be rebuilt from scratch. Until that is done, the targets keep their old rows:{}",
                     listed(&names)
                 )
             })?;
             worker::rebuild(&self.api, &admin, &copy, &tables).await?;
         } else {
-            self.caution
-                .announce(|| format!("The copy reads these tables again:{}", listed(&names)))?;
+            self.caution.announce(|| {
+                format!(
+                    "The database copy will snapshot these tables again:{}",
+                    listed(&names)
+                )
+            })?;
             worker::request_snapshot(&self.api, &copy, &names).await?;
         }
 
@@ -93,7 +99,7 @@ impl Resync {
         let unknown = self.tables.iter().find(is_unknown);
         if unknown.is_some() || present.is_empty() {
             return Err(Failure::new(format!(
-                "copy {0} reports no table{1}; see klamm database status {0}",
+                "database copy {0} reports no table{1}; see klamm database status {0}",
                 self.name,
                 unknown.map(|name| format!(" {name}")).unwrap_or_default()
             )));
@@ -107,7 +113,7 @@ impl Resync {
     async fn restart(&self, copy: &DatabaseCopy) -> Result<(), Failure> {
         self.caution.confirm(|| {
             let source = copy.source_url().unwrap_or_default();
-            format!("The targets lose each row that {source} does not have now.")
+            format!("Rows that no longer exist in {source} will be deleted from the targets.")
         })?;
 
         worker::release(&self.api, copy).await?;

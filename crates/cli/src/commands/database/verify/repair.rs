@@ -54,8 +54,8 @@ impl Verify {
             let names = Vec::from_iter(to_rebuild.iter().map(|damage| damage.table.name()));
             self.consent.confirm(|| {
                 format!(
-                    "These tables have rows that the source lacks. They are filled from scratch; until that is done, an Iceberg \
-                     target lacks them:{}",
+                    "These tables have rows that no longer exist in the source. They will be rebuilt from scratch; \
+                     until that is done, the targets keep their old rows:{}",
                     listed(&names)
                 )
             })?;
