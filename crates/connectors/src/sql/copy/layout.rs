@@ -1,5 +1,7 @@
 //! The key and the columns of a copy's table, and those that a definition asks for.
 
+use std::collections::BTreeSet;
+
 use klamm_columns::copy::{Definition, signature};
 use klamm_columns::ids;
 use klamm_columns::plan::{self, Fields, Mark};
@@ -94,6 +96,32 @@ impl Layout {
 
     pub(super) fn is_key(&self, column: &Column) -> bool {
         self.key.contains(&column.name)
+    }
+
+    /// Returns this layout with the names that its key's columns have in an `earlier` one. `None` if the key consists
+    /// of other columns there, or another column has taken one of those names.
+    pub(super) fn with_key_names_of(&self, earlier: &Self) -> Option<Self> {
+        let names = |layout: &Self| BTreeSet::from_iter(layout.key.clone());
+        let mut renamed = self.clone();
+        if names(self) == names(earlier) {
+            return Some(renamed);
+        }
+
+        let id = |column: &Column| column.mark.map(|mark| (mark.series, mark.id));
+        renamed.key.clear();
+        for column in renamed
+            .columns
+            .iter_mut()
+            .filter(|column| self.is_key(column))
+        {
+            let own = id(column)?;
+            let old = earlier.columns.iter().find(|old| id(old) == Some(own))?;
+            column.name.clone_from(&old.name);
+            renamed.key.push(old.name.clone());
+        }
+        let distinct = BTreeSet::from_iter(renamed.columns.iter().map(|column| &column.name));
+        let is_valid = distinct.len() == self.columns.len() && names(&renamed) == names(earlier);
+        is_valid.then_some(renamed)
     }
 
     /// Returns the columns for the planner. Without `marks_key`, those of the key are known only by their names.

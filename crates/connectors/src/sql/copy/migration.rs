@@ -2,14 +2,15 @@
 //!
 //! A rebuild fills a shadow table, and never drops the one that readers use. PostgreSQL then replaces that table's rows
 //! in one transaction. In MySQL the shadow table starts as an empty clone of it, and takes its name in one statement.
-//! Either way, grants, indexes, views and comments stay.
+//! Either way, grants, indexes, views and comments stay. A table that has other dependents (`dependents.rs`) is merged
+//! with the shadow table instead, which needs the same key in both.
 
 use klamm_connect_api::Error;
 
 use super::alteration::{Alteration, Contents};
-use super::catalog;
 use super::layout::Layout;
 use super::state::{Rebuild, Refusals, State, Tables};
+use super::{catalog, dependents};
 use crate::sql::database::Database;
 use crate::sql::dialect::{Dialect, TableName};
 use crate::sql::table::Table;
@@ -17,11 +18,16 @@ use crate::sql::table::Table;
 /// The classes of SQLSTATE for a lost connection and an interrupted statement, which may have taken effect.
 const INTERRUPTIONS: [&str; 2] = ["08", "70"];
 
+/// Gives each column exactly its wanted type, in a table whose key needs no constraint to be dropped by name.
+const EXACT: Contents<'static> = Contents::Absent { key_constraint: "" };
+
 /// A planned change of a table.
 pub(super) struct Migration {
     statements: Vec<String>,
     /// These run instead if the first statements cannot convert a value.
     fallback: Option<Vec<String>>,
+    /// These change rows after the statements, in one transaction with the state even in MySQL.
+    writes: Vec<String>,
     /// The state's tables afterwards.
     tables: Tables,
     /// The written table starts empty, so its refusals no longer apply.
@@ -75,7 +81,7 @@ impl Migration {
         Ok(migration)
     }
 
-    /// Plans the end of a rebuild, in which the rows of the shadow table replace the served ones.
+    /// Plans the end of a rebuild, in which the rows of the shadow table replace the served ones, or a step towards it.
     pub(super) async fn to_shadow(
         database: &mut Database,
         state: &State,
@@ -86,9 +92,28 @@ impl Migration {
         let dialect = database.dialect;
         let table = dialect.table(name);
         let new = dialect.table(&state.written_name(name));
+        let found = read(database, name).await?;
+
+        let obstacle = dependents::obstacle(database, name).await?;
+        // MySQL hides the foreign keys of tables that the account may not use, so a merge is preferred if it cannot fail.
+        let is_merge_safe = dialect == Dialect::MySql
+            && alter(dialect, name, &found, served, shadow, EXACT)
+                .0
+                .is_empty()
+            && !dependents::has_unique_index(database, name).await?;
+        if obstacle.is_some() || is_merge_safe {
+            if let Some(migration) = Self::in_place(dialect, state, name, &found, served, shadow) {
+                return Ok(migration);
+            }
+            if let Some(obstacle) = obstacle {
+                return Err(Error::new(format!(
+                    "the table {table} needs another primary key, but {obstacle}"
+                )));
+            }
+        }
+
         let mut migration = Self::new(state);
         migration.tables.rebuild = None;
-
         if dialect == Dialect::MySql {
             let leftover = state.helper_name(name, "old");
             let old = dialect.table(&leftover);
@@ -102,7 +127,6 @@ impl Migration {
         }
 
         let key_constraint = &catalog::key_constraint(database, name).await?;
-        let found = read(database, name).await?;
         let (changes, layout) = alter(
             dialect,
             name,
@@ -126,10 +150,45 @@ impl Migration {
         Ok(migration)
     }
 
+    /// Plans the next step of a rebuild that keeps the served table's rows where it can. The table first gets the
+    /// columns of the shadow table, and then its rows. `table` is the served one. `None` if the keys differ.
+    fn in_place(
+        dialect: Dialect,
+        state: &State,
+        name: &TableName,
+        table: &Table,
+        served: &Layout,
+        shadow: &Layout,
+    ) -> Option<Self> {
+        // An ordinary migration copes with old values that do not convert, but cannot rename the key's columns.
+        let ordinary = shadow.with_key_names_of(served)?;
+        let plan = |contents| alter(dialect, name, table, served, &ordinary, contents);
+        let (statements, mut layout) = plan(Contents::Converted);
+        let (fallback, _) = plan(Contents::Discarded);
+
+        let mut migration = Self::new(state);
+        migration.fallback = (fallback != statements).then_some(fallback);
+        migration.statements = statements;
+        if migration.statements.is_empty() {
+            (migration.statements, layout) = alter(dialect, name, table, &layout, shadow, EXACT);
+        }
+
+        if migration.statements.is_empty() {
+            let shadow_name = state.written_name(name);
+            let [table, new] = [name, &shadow_name].map(|name| dialect.table(name));
+            migration.writes = dependents::merge(dialect, &table, &new, shadow);
+            migration.tables.rebuild = None;
+            migration.leftover = Some(shadow_name);
+        }
+        migration.tables.served = Some(layout);
+        Some(migration)
+    }
+
     fn new(state: &State) -> Self {
         Self {
             statements: Vec::new(),
             fallback: None,
+            writes: Vec::new(),
             tables: state.tables.clone(),
             is_fresh: false,
             leftover: None,
@@ -155,9 +214,8 @@ impl Migration {
             self.statements.push(wanted.creation(dialect, &shadow));
         } else {
             let table = read(database, name).await?;
-            let empty = Contents::Absent { key_constraint: "" };
             let changes;
-            (changes, wanted) = alter(dialect, &shadow, &table, served, &wanted, empty);
+            (changes, wanted) = alter(dialect, &shadow, &table, served, &wanted, EXACT);
             self.statements.push(format!(
                 "CREATE TABLE {quoted} LIKE {}",
                 dialect.table(name)
@@ -177,7 +235,8 @@ impl Migration {
 
     /// Whether it changes a table that exists, which may take long or wait for its readers.
     pub(super) fn may_be_slow(&self, state: &State) -> bool {
-        !self.statements.is_empty() && state.tables.served.is_some()
+        let has_work = !self.statements.is_empty() || !self.writes.is_empty();
+        has_work && state.tables.served.is_some()
     }
 
     /// Carries the change out, and returns the state afterwards. The table has all records before `offset`.
@@ -205,7 +264,7 @@ impl Migration {
             let name = database.dialect.table(leftover);
             if let Err(error) = database.query(format!("DROP TABLE {name}")).await {
                 tracing::warn!(
-                    "{name} has the rows from before a rebuild, and could not be dropped: {error}"
+                    "{name} is left over from a rebuild, and could not be dropped: {error}"
                 );
             }
         }
@@ -231,6 +290,9 @@ impl Migration {
             }
         }
 
+        for write in &self.writes {
+            transactional += &format!("; {write}");
+        }
         if self.is_fresh {
             transactional += &Refusals::clearing(dialect, &state.topic);
         }

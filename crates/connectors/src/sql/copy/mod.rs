@@ -6,6 +6,7 @@
 
 mod alteration;
 mod catalog;
+mod dependents;
 mod feed;
 mod layout;
 mod migration;
@@ -116,7 +117,7 @@ async fn lack_of_rights(database: &mut Database) -> Result<Option<Problem>, Erro
             "the user may lack permission to create tables in {place}"
         ))
         .remedy(format!(
-            "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP ON {place}.* TO {}@{};",
+            "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, TRIGGER ON {place}.* TO {}@{};",
             dialect.string(name),
             dialect.string(host)
         ))
@@ -124,8 +125,9 @@ async fn lack_of_rights(database: &mut Database) -> Result<Option<Problem>, Erro
 }
 
 fn target(config: &Config, context: SinkTaskContext) -> Result<Target, Error> {
-    let destination = Destination::new(config)?
-        .ok_or_else(|| Error::config("this class is for klamm database copy; use sql-sink"))?;
+    let destination = Destination::new(config)?.ok_or_else(|| {
+        Error::config("this connector class is only for klamm database copy; use sql-sink instead")
+    })?;
 
     // Whatever else the connector has, the writer changes no table and rounds no value.
     let mut settings = config.settings().clone();
@@ -141,7 +143,7 @@ fn target(config: &Config, context: SinkTaskContext) -> Result<Target, Error> {
     let mut sink = SqlSink::new(&Config::new(SqlSink::config().and(own), settings)?)?;
     if sink.database.dialect == Dialect::Sqlite {
         return Err(Error::config(
-            "a copy's target is PostgreSQL, MySQL or MariaDB",
+            "the target of a database copy must be PostgreSQL, MySQL or MariaDB",
         ));
     }
     sink.attach(&context);
