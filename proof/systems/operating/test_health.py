@@ -120,6 +120,10 @@ class Health(Case):
         for resource in ("--topic _schemas", "--group schema-registry"):
             self.sh(f"klamm acl add --allow User:node {resource} --operation All {self.admin}")
         until(lambda: "service-fails" not in self.checks(self.admin))
+        self.assertEqual(http("GET", f"{self.registry_url}/metrics")[0], 401)
+        self.assertIn(
+            "klamm_registry_build_info", self.sh(f"curl -sf -u admin:admin-secret {self.registry_url}/metrics")
+        )
 
         self.environment["KLAMM_REGISTRY"] = f"http://{address()}"
         self.environment["KLAMM_BOOTSTRAP"] = self.broker
