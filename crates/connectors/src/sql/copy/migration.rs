@@ -95,7 +95,7 @@ impl Migration {
         let found = read(database, name).await?;
 
         let obstacle = dependents::obstacle(database, name).await?;
-        // MySQL hides the foreign keys of tables that the account may not use, so a merge is preferred if it cannot fail.
+        // MySQL hides the foreign keys of tables that the account may not use, so a safe merge is preferred.
         let is_merge_safe = dialect == Dialect::MySql
             && alter(dialect, name, &found, served, shadow, EXACT)
                 .0
