@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Node {{ $labels.instance }} does not answer"
+          summary: "Node {{ $labels.instance }} does not respond"
           description: Read its log and start it again.
 
       - alert: KlammNoActiveController
@@ -90,8 +90,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Node {{ $labels.instance }} is sick or cut off"
-          description: It hands its leaders to other brokers. Run klamm cluster events for the reason.
+          summary: "Node {{ $labels.instance }} is degraded or partitioned from the cluster"
+          description: It gives up leadership of its partitions. Run klamm cluster events for the reason.
 
       - alert: KlammDiskSick
         expr: avg_over_time(klamm_log_directory_state{state!="well"}[5m]) > 0.2
@@ -99,7 +99,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} is or was {{ $labels.state }}"
-          description: Its leaders move to healthier replicas. Free room, or look at the device.
+          description: Leadership moves to healthier replicas. Free up disk space, or check the device.
 
       - alert: KlammReplicasResting
         expr: klamm_resting_replicas > 0
@@ -107,15 +107,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} cannot append to their disk"
-          description: Their partitions tolerate one failure fewer. Repair the disk, or move them.
+          description: Their partitions tolerate one failure fewer. Repair the disk, or reassign the replicas.
 
       - alert: KlammReplicasSuspect
         expr: klamm_suspect_replicas > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} lack records, and are not repaired yet"
-          description: Run klamm cluster health, which names the brokers that the repairs wait for.
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are missing records and have not been repaired yet"
+          description: Run klamm cluster health, which lists the brokers that the repairs are waiting for.
 
       - alert: KlammOffsetsLost
         expr: klamm_lost_ranges > 0
@@ -128,7 +128,7 @@ groups:
         expr: klamm_unloadable_partitions > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot load {{ $value }} coordinators of groups or transactions"
+          summary: "{{ $labels.instance }} cannot load {{ $value }} group or transaction coordinators"
           description: Run klamm doctor.
 
       - alert: KlammDamageFound
@@ -143,7 +143,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has finished no scrub for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }} has not completed a background checksum scan (scrub) for {{ $value | humanizeDuration }}"
           description: Run klamm cluster scrub --status.
 
       - alert: KlammOpenFilesNearLimit
@@ -167,8 +167,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Other nodes reject new logins of {{ $labels.instance }}"
-          description: Restart no node. Run klamm doctor.
+          summary: "{{ $labels.instance }} cannot authenticate new connections to other nodes"
+          description: Do not restart any node. Run klamm doctor.
 
       - alert: KlammServiceFails
         expr: klamm_service_failing == 1
@@ -222,7 +222,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "1 % of Produce requests to {{ $labels.instance }} take more than a second"
-          description: Look at its disk and at its followers.
+          description: Check its disk and its followers.
 
       - alert: KlammHangingTransaction
         expr: |
@@ -232,7 +232,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A transaction has held back {{ $labels.topic }}-{{ $labels.partition }} for 20 minutes"
+          summary: "An open transaction has blocked read_committed consumers of {{ $labels.topic }}-{{ $labels.partition }} for 20 minutes"
           description: Run klamm transaction find-hanging.
 
       # Per-partition series are limited, so the second half uses those that every group has. It fires if the topic as a whole
@@ -282,14 +282,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The table of {{ $labels.topic }} lacks records that are more than 15 minutes old"
+          summary: "The Iceberg table of {{ $labels.topic }} is more than 15 minutes behind the topic"
           description: Run klamm table describe.
 
       - alert: KlammCaptureGap
         expr: kafka_connect_source_task_gaps > 0
         labels: {severity: warning}
         annotations:
-          summary: "The topics of the connector {{ $labels.connector }} lack changes of its database"
+          summary: "The topics of the connector {{ $labels.connector }} are missing changes from its database"
           description: Run klamm connect describe.
 
       - alert: KlammCaptureFallsBehind
@@ -305,7 +305,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The connector {{ $labels.connector }} cannot carry some of its tables"
+          summary: "The connector {{ $labels.connector }} cannot replicate some of its tables"
           description: Run klamm database status, or klamm table list.
 
       - alert: KlammDeliveriesAreLate
@@ -313,7 +313,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "The records of the inbox {{ $labels.inbox }} are not delivered in time"
+          summary: "Scheduled records in the inbox topic {{ $labels.inbox }} are overdue"
           description: Run klamm schedule describe.
 
       # A scheduler that has died shows no state.
@@ -324,14 +324,14 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "No scheduler of the inbox {{ $labels.inbox }} answers"
+          summary: "No scheduler is running for the inbox topic {{ $labels.inbox }}"
           description: Run klamm schedule describe.
 
       - alert: KlammScheduledRecordsAreRefused
         expr: max by (job, inbox) (increase(klamm_schedule_dead_letters_total[30m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Records of the inbox {{ $labels.inbox }} have gone to its dead letters"
+          summary: "Scheduled records in {{ $labels.inbox }} could not be delivered and went to the dead-letter topic"
           description: Run klamm doctor.
 
       - alert: KlammDeadLettersAreNotWritten
@@ -346,7 +346,7 @@ groups:
         expr: sum by (job, group, outcome) (increase(klamm_share_dead_letters_total[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The share group {{ $labels.group }} gives records up; their dead letters are {{ $labels.outcome }}"
+          summary: "The share group {{ $labels.group }} has stopped retrying some records; their dead-letter records are {{ $labels.outcome }}"
           description: Read the group's dead-letter topic.
 
       - alert: KlammJobsAreDeleted
@@ -354,7 +354,7 @@ groups:
           or sum by (job, group) (klamm_share_deleted_records_total > 0 unless klamm_share_deleted_records_total offset 1h)
         labels: {severity: critical}
         annotations:
-          summary: "Records were deleted before the share group {{ $labels.group }} had finished them"
+          summary: "Records were deleted before the share group {{ $labels.group }} had processed them"
           description: Raise the topic's retention.
 
       # A crash expires locks once, and only slow workers go on doing so.
@@ -376,7 +376,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "No member of the share group {{ $labels.group }} takes its records"
+          summary: "No member of the share group {{ $labels.group }} is consuming its records"
           description: Run klamm group describe.
 
       - alert: KlammBackupFails
@@ -384,7 +384,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The backup to {{ $labels.location }} has no recent whole restore point, or has a gap"
+          summary: "The backup to {{ $labels.location }} has no recent complete restore point, or has a gap"
           description: Run klamm backup status.
 
       - alert: KlammRelayFails
@@ -392,7 +392,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The store fails for {{ $labels.instance }}, so relayed topics are replicated at the full price"
+          summary: "{{ $labels.instance }} cannot use the object store for relay replication, so it replicates directly between zones at a higher cost"
           description: Run klamm doctor.
 
       - alert: KlammTierFails
