@@ -103,7 +103,8 @@ impl Service {
 
         // The profile's settings and login are used only for its own address, so that no other host gets its password.
         let is_profile_address = of_profile.is_some_and(|own| is_same(&own, &url));
-        let files = [profile.filter(|_| is_profile_address), command_config];
+        let profile_file = if is_profile_address { profile } else { None };
+        let files = [profile_file, command_config];
         let mut settings = Vec::new();
         let mut security = SecuritySettings::default();
         for file in files.iter().flatten() {
@@ -120,10 +121,10 @@ impl Service {
             settings,
             login: Login::of(&security),
             cluster_security: security,
-            profile: connection
-                .profile()
-                .filter(|_| is_profile_address)
-                .map(|profile| profile.name().to_owned()),
+            profile: match connection.profile() {
+                Some(profile) if is_profile_address => Some(profile.name().to_owned()),
+                _ => None,
+            },
         }))
     }
 

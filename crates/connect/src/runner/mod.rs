@@ -148,10 +148,10 @@ impl Run {
             }
 
             // An error may ask for a longer pause, as after a server's `Retry-After`.
-            let pause = backoff
-                .as_mut()
-                .filter(|_| !error.is_halt())
-                .map(|backoff| backoff.next_pause().max(error.wait()));
+            let pause = match backoff.as_mut() {
+                Some(backoff) if !error.is_halt() => Some(backoff.next_pause().max(error.wait())),
+                _ => None,
+            };
             let next = pause.map_or("waits for a restart".to_owned(), |pause| {
                 format!("restarts in {pause:?}")
             });

@@ -73,8 +73,11 @@ impl Lanes {
                 source_leader: route.source.leader,
                 target_leader: route.copy.leader,
                 // A promotion reads leaders, since it would lose the records that a stalled follower holds back.
-                nearby: nearby_replica(&mirror.source.admin, &route.source.name)
-                    .filter(|_| self.removals == Removals::Followed),
+                nearby: if self.removals == Removals::Followed {
+                    nearby_replica(&mirror.source.admin, &route.source.name)
+                } else {
+                    None
+                },
             };
             wanted.entry(brokers).or_default().push(route);
         }

@@ -200,7 +200,10 @@ impl Writer {
         let is_committed = table.commit(draft, &mut |table, draft| {
             // Each attempt checks the offsets and finds the deletes again, because another writer may have committed
             // in between. The mark has the new offsets, and `false` gives the commit up.
-            draft.mark = advanced(table, &span)?.filter(|_| columns.fit(table.metadata.schema()));
+            draft.mark = match advanced(table, &span)? {
+                Some(mark) if columns.fit(table.metadata.schema()) => Some(mark),
+                _ => None,
+            };
             if let Some(upserts) = &mut upserts
                 && draft.mark.is_some()
             {

@@ -128,7 +128,11 @@ impl Layout {
     pub(super) fn planned(&self, marks_key: bool) -> Vec<plan::Column> {
         let planned = |column: &Column| plan::Column {
             name: column.name.clone(),
-            mark: column.mark.filter(|_| marks_key || !self.is_key(column)),
+            mark: if marks_key || !self.is_key(column) {
+                column.mark
+            } else {
+                None
+            },
         };
         self.columns.iter().map(planned).collect()
     }
