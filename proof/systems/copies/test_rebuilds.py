@@ -33,7 +33,7 @@ class Poller(threading.Thread):
             try:
                 table = self.catalog.load_table("shop.t")
                 self.seen.add((table.metadata.table_uuid, table.scan().to_arrow().num_rows))
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001 - Any failure of a reader must fail the test.
                 self.seen.add(repr(error))
             self.reads += 1
 
