@@ -40,7 +40,7 @@ impl Trip {
             None => {
                 let run = self.target.run(line);
                 assert!(
-                    run.code == 0 || run.err.contains("is promoted already"),
+                    run.code == 0 || run.err.contains("is already promoted"),
                     "{line}: {run:?}"
                 );
             }
