@@ -99,6 +99,18 @@ impl<'j> Raw<'j> {
         })
     }
 
+    /// Splits a text into the value at its very start and the rest. `None` if it does not start with a value.
+    pub fn split_first(text: &'j str) -> Option<(Self, &'j str)> {
+        let mut scanner = Scanner::new(text);
+        if scanner.peek().is_none() || scanner.position() > 0 {
+            return None;
+        }
+
+        scanner.first(&mut Skipper).ok()?;
+        let (json, rest) = text.split_at(scanner.position());
+        Some((Self { json, depth: 0 }, rest))
+    }
+
     /// Returns the value as it was written.
     pub fn as_str(self) -> &'j str {
         self.json

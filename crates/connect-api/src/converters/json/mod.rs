@@ -2,6 +2,7 @@
 //!
 //! An envelope's schema is usually much longer than its payload, so both directions cache it as text.
 
+mod in_order;
 pub(crate) mod node;
 mod read;
 pub(crate) mod tokens;
@@ -74,23 +75,26 @@ impl JsonConverter {
         Ok(schema)
     }
 
-    /// Returns the schema and the payload of an envelope that starts like the previous one, without scanning its
-    /// schema. `None` for anything else, including malformed JSON.
-    fn split_known<'j>(&self, bytes: &'j [u8]) -> Option<(Option<Schema>, Text<'j>)> {
+    /// Decodes an envelope that starts like the previous one, without scanning its schema. `None` for anything else,
+    /// and for a payload that [`Rules::read_in_order`] does not accept.
+    fn decode_known(&self, bytes: &[u8]) -> Option<SchemaAndValue> {
         let last_head = self.last_head.lock();
-        let head = last_head.as_ref()?;
-        let rest = bytes.strip_prefix(&*head.bytes)?.strip_suffix(b"}")?;
+        let Head {
+            bytes: head,
+            schema,
+        } = last_head.as_ref()?;
+        let schema = schema.as_ref()?;
+        let payload = str::from_utf8(bytes.strip_prefix(&**head)?).ok()?;
 
-        let payload = Text::first(rest).ok()?;
-        (payload.as_str().as_bytes() == rest).then(|| (head.schema.clone(), payload))
+        let (value, rest) = self.rules.read_in_order(schema, payload)?;
+        (rest == "}").then(|| SchemaAndValue {
+            schema: Some(schema.clone()),
+            value,
+        })
     }
 
     /// Returns the schema and the payload of any envelope.
     fn split<'j>(&self, bytes: &'j [u8]) -> Result<(Option<Schema>, Text<'j>), Error> {
-        if let Some(parts) = self.split_known(bytes) {
-            return Ok(parts);
-        }
-
         let node = Node::first(bytes).map_err(node::unreadable)?;
         let (Some(text), Some(payload), 2) = (
             node.member("schema"),
@@ -135,7 +139,7 @@ impl ConverterPlugin for JsonConverter {
         };
         let enable = Setting::boolean("schemas.enable")
             .default("true")
-            .doc("Each record carries its schema.");
+            .doc("Whether each record includes its schema.");
         let cache = Setting::int("schemas.cache.size")
             .default("1000")
             .doc("The maximum number of schemas to cache.");
@@ -175,7 +179,8 @@ impl ConverterPlugin for JsonConverter {
 
         let has_envelope = config.get("schemas.enable")?;
         let cache_size = config.get("schemas.cache.size")?;
-        let fixed_schema = rules.optional_schema(content)?.filter(|_| has_envelope);
+        let content_schema = rules.optional_schema(content)?;
+        let fixed_schema = if has_envelope { content_schema } else { None };
         Ok(Self {
             has_envelope,
             rules,
@@ -235,6 +240,9 @@ impl Converter for JsonConverter {
         };
 
         let (schema, node) = if self.has_envelope && self.fixed_schema.is_none() {
+            if let Some(decoded) = self.decode_known(bytes) {
+                return Ok(decoded);
+            }
             let (schema, payload) = self.split(bytes)?;
             (schema, node::open(payload)?)
         } else {
@@ -267,6 +275,6 @@ mod tests {
             let expected = converter().decode("t", Some(&bytes));
             assert_eq!(used.decode("t", Some(&bytes)), expected, "{rest}");
         }
-        assert!(used.split_known(envelope("9}").as_bytes()).is_some());
+        assert!(used.decode_known(envelope("9}").as_bytes()).is_some());
     }
 }
