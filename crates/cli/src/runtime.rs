@@ -3,12 +3,20 @@
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use tokio::runtime::Runtime;
+
 use crate::connection::missing_login;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::progress_line::ProgressLine;
 
 /// The time after which a command says that it still waits for the cluster.
 pub(crate) const DELAY_NOTED: Duration = Duration::from_secs(2);
+
+/// Returns a runtime with a thread for each core, for a command that runs connectors. On a single thread, a source and
+/// its sink would take turns.
+pub(crate) fn on_all_cores() -> Result<Runtime, Failure> {
+    Runtime::new().context(|| "cannot start the runtime threads".to_owned())
+}
 
 /// Client commands run on one thread: they wait more than they compute.
 pub(crate) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {

@@ -12,7 +12,7 @@ use self::api::NamedConnectors;
 use self::worker::WorkerOptions;
 pub(crate) use self::worker::plugins_for;
 pub(crate) use self::{api::Api, change::validate};
-use crate::terminal::failure::{Context, Failure};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::question::{Caution, listed};
 
@@ -71,8 +71,7 @@ enum ConnectCommand {
 
 impl Connect {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let runtime = tokio::runtime::Runtime::new()
-            .context(|| "cannot start the runtime threads".to_owned())?;
+        let runtime = crate::runtime::on_all_cores()?;
         let mut output = Output::stdout();
         let outcome = runtime.block_on(self.dispatch(&mut output));
         // A source may be blocked in a read of standard input.

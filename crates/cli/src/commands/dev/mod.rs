@@ -32,9 +32,8 @@ use self::worker::WorkerOptions;
 use crate::commands::definitions::Stack;
 use crate::commands::fault;
 use crate::commands::start::all_problems;
-use crate::runtime::block_on;
-use crate::signals;
 use crate::terminal::failure::Failure;
+use crate::{runtime, signals};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -139,6 +138,7 @@ impl Dev {
             .then(|| Port::bind(&self.bound(self.faults_port)));
         let faults = faults.transpose()?;
         let faults_port = faults.as_ref().map(|port| port.address().port());
+        let runtime = runtime::on_all_cores()?;
         // A container's health check fails until the services are ready too.
         supervisor::set_setting_up(true);
 
@@ -159,7 +159,7 @@ impl Dev {
             })
         });
 
-        let served = block_on(async {
+        let served = runtime.block_on(async {
             let mut end = pin!(async {
                 tokio::select! {
                     _ = signals::server_asked_to_stop() => {}
@@ -187,6 +187,8 @@ impl Dev {
             self.serve(&surroundings, stack, end, began).await
         });
 
+        // The services' remaining tasks end before their broker does.
+        drop(runtime);
         drop(stop);
         node.join()
             .unwrap_or_else(|_| {

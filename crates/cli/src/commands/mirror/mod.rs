@@ -84,8 +84,7 @@ struct FileOptions {
 impl Mirror {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         klamm_node::process::raise_open_files_limit();
-        let runtime = tokio::runtime::Runtime::new()
-            .context(|| "cannot start the runtime threads".to_owned())?;
+        let runtime = crate::runtime::on_all_cores()?;
         let mut output = Output::stdout();
         runtime
             .block_on(self.dispatch(&mut output))
