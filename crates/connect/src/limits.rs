@@ -28,6 +28,8 @@ pub(crate) const COMPRESSED_RECORD_BYTES_MIN: usize = 128;
 pub(crate) const IDLE_PUT_INTERVAL: Duration = Duration::from_millis(500);
 /// A sink with `topics.regex` looks for new topics this often.
 pub(crate) const TOPIC_DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval starts at this and doubles, because a sink is often created along with the source of its topics.
+pub(crate) const FIRST_TOPIC_DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
 /// A sink asks for the ids of its topics before a `put` if it has not done so for this long.
 pub(crate) const TOPIC_ID_INTERVAL: Duration = Duration::from_secs(1);
 /// The worker looks this often at the ids of a capture's topics, and at the stored gaps of one without a task.

@@ -25,7 +25,8 @@ use super::sink_batch::SinkBatch;
 use super::{Run, TaskParts, sink_questions, sink_topics};
 use crate::config::{Config, Pattern};
 use crate::limits::{
-    FACTS_TIME_STEP_MS, IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL, TOPIC_ID_INTERVAL,
+    FACTS_TIME_STEP_MS, FIRST_TOPIC_DISCOVERY_INTERVAL, IDLE_PUT_INTERVAL,
+    TOPIC_DISCOVERY_INTERVAL, TOPIC_ID_INTERVAL,
 };
 use crate::metrics::Counter;
 use crate::store::config_state::TargetState;
@@ -63,6 +64,7 @@ struct Discovery {
     pattern: Pattern,
     scope: TopicScope,
     topics: Vec<Arc<str>>,
+    interval: Backoff,
     due: Instant,
 }
 
@@ -211,6 +213,7 @@ impl Sink<'_> {
             pattern,
             scope,
             topics: Vec::new(),
+            interval: Backoff::new(FIRST_TOPIC_DISCOVERY_INTERVAL, TOPIC_DISCOVERY_INTERVAL),
             due: Instant::now(),
         });
         Ok(())
@@ -234,7 +237,7 @@ impl Sink<'_> {
             self.consumer.admin().list_topics(include_internal),
         )
         .await;
-        discovery.due = Instant::now() + TOPIC_DISCOVERY_INTERVAL;
+        discovery.due = Instant::now() + discovery.interval.next_pause();
         let Ok(Ok(all)) = listed else { return Ok(()) };
 
         let mut topics = Vec::new();
