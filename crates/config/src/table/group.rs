@@ -51,7 +51,7 @@ settings! { pub(super) GROUP:
     int "streams.num.warmup.replicas" = "2", at_least(0), per_resource, moot, broker("group.streams.num.warmup.replicas"), internal():
         "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
     list "streams.rack.aware.assignment.tags" = "", any, per_resource, done, broker("group.streams.rack.aware.assignment.tags"):
-        "Client tags over which standby replicas are spread.";
+        "Client tags that members are warned about if they lack them. The assignor does not use them.";
     long "streams.acceptable.recovery.lag" = "10000", at_least(0), per_resource, done, broker("group.streams.acceptable.recovery.lag"), internal():
         "Lag in records up to which a client may take over a stateful task.";
     string "streams.assignor.name" = null, any, per_resource, done, broker("group.streams.assignors"):

@@ -43,7 +43,7 @@ settings! { pub(super) STREAMS_GROUPS:
     int "group.streams.max.warmup.replicas" = "20", at_least(0), read_only, moot, internal():
         "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
     list "group.streams.rack.aware.assignment.tags" = "", any, read_only, done:
-        "Client tags over which standby replicas are spread.";
+        "Client tags that members are warned about if they lack them. The assignor does not use them.";
     class "group.streams.topology.description.plugin.class" = null, any, read_only, java:
         "Class that receives descriptions of streams topologies.";
     long "group.streams.acceptable.recovery.lag" = "10000", at_least(0), read_only, done, internal():
