@@ -59,12 +59,13 @@ pub enum Risk {
     },
     /// Keys may be in several partitions, and their order could not be checked.
     #[error(
-        "the source may have keys in several partitions, and their order could not be verified"
+        "the source may have records with the same key in several partitions, and their order could not be verified"
     )]
     UnverifiedOrder,
     /// The compacted target has its keys in other partitions than the copy would use.
     #[error(
-        "the target has its keys in other partitions than the copy would use, so old values and deleted keys would stay"
+        "the target has its keys in other partitions than the copy would use, so compaction could not remove old \
+         values and deleted keys"
     )]
     SplitKeys,
     /// A filter leaves this many keys of a compacted topic with an outdated value.

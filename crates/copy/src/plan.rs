@@ -335,7 +335,7 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
         }
         if let Some(risk) = risks.iter().find(|risk| !risk.is_accepted(self.options)) {
             return Err(Error::Failed(format!(
-                "the records are written, but {risk}; delete {}, or accept that with {}",
+                "the records are written, but {risk}; delete topic {}, or accept the risk with {}",
                 self.destination.topic,
                 risk.flag()
             )));
@@ -343,9 +343,9 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
 
         if has_odd_placement && !route.has_placed_keys {
             (self.notify)(&format!(
-                "the source's keys do not follow the default partitioning, for example because partitions were \
-                 added. The copy \
-                 has them in the same partitions; --partitioner {} merges each key into one, by timestamp",
+                "the source's keys do not follow the default partitioning, for example because partitions were added. \
+                 The copy keeps each record in its partition; --partitioner {} merges each key into one partition, \
+                 ordered by timestamp",
                 self.sample
                     .placement
                     .partitioner()

@@ -243,11 +243,9 @@ impl Restore {
 
             choose_topics(&store, &mut source, &selection, cut).await?;
             let unmatched = selection.unmatched(source.topics.keys().map(String::as_str));
-            plan.obstacles.extend(
-                unmatched
-                    .iter()
-                    .map(|name| format!("the backup has no topic {name} at this time")),
-            );
+            plan.obstacles.extend(unmatched.iter().map(|name| {
+                format!("the backup has no topic {name} at the requested point in time")
+            }));
             // These add warnings and obstacles for the parts that the point or the time cannot give.
             plan.judge_point(&source, options);
             plan.judge_time(&source, cut, options);
@@ -355,7 +353,8 @@ impl Restore {
                 target.step = Step::Continue;
             }
             None if exists && name == SCHEMAS_TOPIC => self.plan.obstacles.push(format!(
-                "topic {name} exists, and is never overwritten; add --exclude {name}, which compares the ids of the schemas"
+                "topic {name} exists, and is never overwritten; add --exclude {name} to skip it and only compare the \
+                 schema ids"
             )),
             None if exists => self.plan.obstacles.push(format!(
                 "topic {name} exists, and is never overwritten; delete it, or add --exclude {source} or --topic {source}=NEW"

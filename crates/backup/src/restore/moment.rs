@@ -54,7 +54,7 @@ impl Plan {
             let time = format_time(gone.at_ms);
             let point = gone.point;
             self.warnings.push(format!(
-                "an earlier topic {name}{size} was deleted by {time}; --point {point} has it"
+                "an earlier topic {name}{size} was deleted by {time}; use --point {point} to restore it"
             ));
         }
 
@@ -104,12 +104,14 @@ impl Plan {
         if cut.is_before_commits {
             self.warnings.push(format!(
                 "transactions, group offsets and connector positions come from restore point {point}, so each \
-                 partition also ends before its first later commit; --allow-torn-transactions keeps the later records"
+                 partition is restored only up to the first transaction committed after that point; \
+                 --allow-torn-transactions keeps the later records"
             ));
         } else if cut.time_ms != i64::MAX && (source.next_ms.is_some() || !source.is_past) {
             // Records are cut by their timestamps alone: those of the next point, or all of them if the source has no
             // point from before the time.
-            let torn = "a transaction that was committing at this time may be committed in only some partitions";
+            let torn = "a transaction that was committing at the requested time may be restored as committed in only \
+                some partitions";
             self.warnings.push(torn.to_owned());
         }
 
@@ -129,8 +131,8 @@ impl Plan {
         };
         if let Some(names) = topics_with(&has_old_records) {
             self.warnings.push(format!(
-                "records of {names} have timestamps earlier than their write time, so --at may restore some that \
-                 were written after the given time; --point {point} has none of them"
+                "records of {names} have timestamps earlier than their write time, so --at may restore some that were \
+                 written after the given time; use --point {point} to exclude those"
             ));
         }
 
@@ -149,7 +151,7 @@ impl Plan {
         {
             let risk = format!(
                 "records of {names} have timestamps later than their write time, so --at may stop too early; the \
-                 restore point of {} has them all",
+                 restore point of {} includes all of these records",
                 format_time(backed_up_ms)
             );
             if options.allows_data_loss {

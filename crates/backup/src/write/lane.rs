@@ -229,9 +229,10 @@ impl Slice<'_> {
                 .get_or_insert_with(Instant::now)
                 .elapsed();
             if first.cursor.led.leader != Some(source.broker_id) && stalled > FOLLOWER_PATIENCE {
-                first.fail("the replica in this rack sends no records".to_owned());
+                first.fail("the replica in this rack returns no records".to_owned());
             } else if stalled > RECORDS_PATIENCE {
-                first.cursor.log.problem = Some("its leader sends no records".to_owned());
+                first.cursor.log.problem =
+                    Some("the partition's leader returns no records".to_owned());
             }
             sleep(RETRY_PAUSE_MIN).await;
         }
@@ -276,8 +277,9 @@ impl Slice<'_> {
                     task.stalled_since = None;
                 }
                 Ok(Err(error)) => {
-                    task.cursor.log.problem =
-                        Some(format!("its leader sends a damaged batch: {error}"))
+                    task.cursor.log.problem = Some(format!(
+                        "the partition's leader returned a damaged batch: {error}"
+                    ))
                 }
                 Err(code @ ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
                     task.cursor.log.problem = Some(ClusterError::of_leader(code).to_string())

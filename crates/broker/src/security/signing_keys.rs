@@ -97,7 +97,7 @@ impl SigningKeys {
         if self.fetched_at.lock().elapsed() > self.expiry {
             self.outdated.notify_one();
             return Err(TokenRefusal::InvalidToken(
-                "the signing keys are older than oauth.jwks.expiry.seconds".to_owned(),
+                "the cached OAuth signing keys are older than oauth.jwks.expiry.seconds".to_owned(),
             ));
         }
 

@@ -372,13 +372,14 @@ impl Mirror {
             );
             if has_source && pair.is_none() {
                 report.status.problems.push(format!(
-                    "topic {name}: {} no longer has it; promote or delete the copy",
+                    "topic {name}: {} no longer has it; promote or delete the mirrored copy",
                     self.source.name()
                 ));
             }
         } else if pair.is_some_and(|pair| pair.source.takes_writes()) {
             report.status.problems.push(format!(
-                "topic {name} accepts writes in both clusters; a running `klamm mirror --exact` fences the old side"
+                "topic {name} accepts writes in both clusters; a running `klamm mirror --exact` makes the former \
+                 source read-only"
             ));
         }
         report.status.topics.push(row);

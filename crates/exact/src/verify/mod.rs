@@ -389,7 +389,7 @@ impl Mirror {
                     }
                     Some(copied) if copied >= wanted => {}
                     copied => comparison.differences.push(format!(
-                        "group {} is at {} of {name}, and in the target at {}",
+                        "group {} is at offset {} of {name} in the source, but at {} in the target",
                         group.name,
                         committed.offset,
                         copied.map_or_else(|| "none".to_owned(), |offset| offset.to_string())
@@ -421,7 +421,7 @@ impl Mirror {
                 comparison.advanced_groups.push(group.to_owned());
             } else if gap.missing > 0 {
                 comparison.differences.push(format!(
-                    "share group {group} has finished {} records of {name} that the target would deliver again",
+                    "share group {group} has acknowledged {} records of {name} that the target would deliver again",
                     gap.missing
                 ));
             }

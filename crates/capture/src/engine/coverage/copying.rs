@@ -166,7 +166,7 @@ impl Coverage {
                 // The entries of the first snapshot were only for the status.
                 let known = earlier.remove(&table).filter(|_| state.work.is_streaming);
                 if state.sent.get(&table).is_some_and(|sent| sent.is_gone) {
-                    reopened.push((table.clone(), "it was dropped and made again".to_owned()));
+                    reopened.push((table.clone(), "it was dropped and recreated".to_owned()));
                 }
                 state.work.tables.insert(
                     table,

@@ -125,7 +125,7 @@ impl Coverage {
             None if has_job && work.budget.is_spent() => (
                 "queued",
                 Some(
-                    "snapshots have reached their limit of rows per hour, and are throttled"
+                    "snapshots are throttled, because they have used up the --budget of rows per hour"
                         .to_owned(),
                 ),
             ),

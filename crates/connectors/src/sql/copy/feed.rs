@@ -89,7 +89,8 @@ impl Feed {
     pub(super) fn check_version(&mut self, version: Option<i64>) {
         if matches!(&self.phase, Phase::Flowing(flow) if Some(flow.state.version) != version) {
             tracing::warn!(
-                "the target's state of {} has changed, as after a restore; continuing from its offset",
+                "the replication state stored in the target for {} has changed, for example after a restore; \
+                 continuing from the offset stored there",
                 self.partition.topic
             );
             self.phase = Phase::Unknown(None);
