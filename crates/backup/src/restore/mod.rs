@@ -621,10 +621,11 @@ async fn open(
     });
     let mut begun =
         begun.filter_map(|(_, state)| state.peer_alias.strip_prefix("backup-")?.parse().ok());
-    let moment = begun
-        .find(|begun_moment| matches!(begun_moment, Moment::Point(_)))
-        .filter(|_| options.moment == Moment::Newest)
-        .unwrap_or(options.moment);
+    let begun_point = begun.find(|begun_moment| matches!(begun_moment, Moment::Point(_)));
+    let moment = match begun_point {
+        Some(point) if options.moment == Moment::Newest => point,
+        _ => options.moment,
+    };
 
     let source = Source::of_backup(store, moment).await?;
     // The states name the point by its number, so that a later run finds the same one.

@@ -26,7 +26,9 @@ pub(crate) use klamm_connect_api::unstable::chosen;
 
 #[cfg(feature = "postgres")]
 pub(crate) use self::coverage::Inspection;
-pub(crate) use self::coverage::{ALL_TABLES, Coverage, NO_TOMBSTONES, Output, Seen, TypeFidelity};
+pub(crate) use self::coverage::{
+    ALL_TABLES, CatalogEntry, Coverage, NO_TOMBSTONES, Output, TypeFidelity,
+};
 pub(crate) use self::events::metadata::{
     Phase, TRANSACTION_BLOCK, TransactionCounts, source_schema, source_values, source_values_of,
 };

@@ -20,7 +20,7 @@ use super::rewrites::{self, Rewrites};
 use super::settings::Capture;
 use super::status::{generated_columns, inspection, unlogged_tables};
 use super::wire::connection::{Connection, SHUTTING_DOWN};
-use crate::engine::{Backlog, Name, Seen};
+use crate::engine::{Backlog, CatalogEntry, Name};
 
 const SUBJECT: &str = "watch";
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -286,7 +286,7 @@ fn note_tables(
             .get(name)
             .cloned()
             .or(identity.is_lost(name).then(replaced));
-        let seen = Seen {
+        let seen = CatalogEntry {
             // The version changes with the table's columns and key.
             version: rewrites.version(chosen.id) ^ chosen.key_version,
             is_left_out: !chosen.is_published && stop.is_none(),

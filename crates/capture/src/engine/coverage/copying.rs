@@ -14,9 +14,8 @@
 //! A cascade of a foreign key that the log lacks makes a snapshot due in the same way, but is stored. As a gap it would
 //! end the running snapshot, so that a table with frequent cascades would never lose its deleted rows.
 //!
-//! A gap is a change of a table that its topic lacks; a lasting one has a cause that no snapshot removes. After a
-//! snapshot, the worker's sweep deletes the keys that the snapshot has not sent. The state is the ledger, which is
-//! stored as an offset once it `is_unstored`. Its `sent` has the last definition that was sent of each table.
+//! The state is the ledger, which is stored as an offset once it `is_unstored`. Its `sent` has the
+//! last definition that was sent of each table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -43,7 +42,7 @@ const PAUSE_FACTOR: u32 = 2;
 
 /// A table of the database, as a connector finds it.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct CatalogEntry {
     /// Changes whenever the table's columns or its key may have changed.
     pub(crate) version: u64,
     /// It is not captured yet, so no snapshot can read it.
@@ -54,9 +53,9 @@ pub(crate) struct Seen {
 
 /// The part of a copy's state that a task finds again by itself.
 #[derive(Default)]
-pub(super) struct Work {
+pub(super) struct RuntimeState {
     /// By `SCHEMA.TABLE`.
-    pub(super) tables: BTreeMap<String, Known>,
+    pub(super) tables: BTreeMap<String, TableState>,
     /// Whether `tables` has all tables, and the first snapshot is over.
     pub(super) is_streaming: bool,
     /// The reasons why tables cannot be published or read.
@@ -81,9 +80,9 @@ pub(super) struct Work {
 }
 
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct TableState {
     pub(super) name: Name,
-    pub(super) seen: Seen,
+    pub(super) seen: CatalogEntry,
     /// The version whose definition is sent or in the backlog.
     pub(super) described: Option<u64>,
     /// The rows that its running or its last snapshot has read.
@@ -109,7 +108,7 @@ pub(super) struct Known {
     numbered_version: Option<u64>,
 }
 
-impl Work {
+impl RuntimeState {
     /// Returns the work of a new task, for which these tables have changed.
     pub(super) fn with_changes(tables: &BTreeSet<String>) -> Self {
         let now = Instant::now();
@@ -141,10 +140,10 @@ impl Coverage {
             let known = |(index, name): (usize, Name)| {
                 (
                     dotted(&name),
-                    Known {
+                    TableState {
                         name,
                         was_read: index < done,
-                        ..Known::default()
+                        ..TableState::default()
                     },
                 )
             };
@@ -155,7 +154,7 @@ impl Coverage {
 
     /// Takes all existing tables that the settings choose. Any other table loses its gaps, and gets a new one if it
     /// comes back.
-    pub(crate) fn note_tables(&self, tables: impl IntoIterator<Item = (Name, Seen)>) {
+    pub(crate) fn note_tables(&self, tables: impl IntoIterator<Item = (Name, CatalogEntry)>) {
         // Opening a gap takes the state's lock, so the new gaps are collected first.
         let mut reopened = Vec::new();
         {
@@ -164,13 +163,14 @@ impl Coverage {
             for (name, seen) in tables {
                 let table = dotted(&name);
                 // The entries of the first snapshot were only for the status.
-                let known = earlier.remove(&table).filter(|_| state.work.is_streaming);
+                let entry = earlier.remove(&table);
+                let known = if state.work.is_streaming { entry } else { None };
                 if state.sent.get(&table).is_some_and(|sent| sent.is_gone) {
                     reopened.push((table.clone(), "it was dropped and recreated".to_owned()));
                 }
                 state.work.tables.insert(
                     table,
-                    Known {
+                    TableState {
                         name,
                         seen,
                         ..known.unwrap_or_default()
@@ -189,7 +189,7 @@ impl Coverage {
             for table in &absent {
                 self.forget_table(state, table);
             }
-            let Work {
+            let RuntimeState {
                 tables,
                 failures,
                 changed,
@@ -449,7 +449,7 @@ impl GapLedger {
             let names = [table, &spelled, ALL_TABLES, FURTHER_TABLES];
             !gap.is_doubt && names.contains(&gap.table.as_str())
         };
-        let is_flowing = |known: &Known| known.seen.stop.is_none() && !known.awaits_numbers;
+        let is_flowing = |known: &TableState| known.seen.stop.is_none() && !known.awaits_numbers;
 
         work.is_streaming
             && work.planned_at.is_some()
@@ -585,7 +585,7 @@ impl GapLedger {
     }
 }
 
-impl Known {
+impl TableState {
     fn begin_snapshot(&mut self) {
         self.rows_read = 0;
         self.rows_estimated = None;
@@ -623,7 +623,12 @@ mod tests {
     const COPY: &[(&str, &str)] = &[("database.copy", "shop")];
 
     fn exist(coverage: &Coverage, tables: &[&str]) {
-        let seen = |table: &&str| (("d".to_owned(), (*table).to_owned()), Seen::default());
+        let seen = |table: &&str| {
+            (
+                ("d".to_owned(), (*table).to_owned()),
+                CatalogEntry::default(),
+            )
+        };
         coverage.note_tables(tables.iter().map(seen));
     }
 
@@ -723,9 +728,9 @@ mod tests {
         let stop = Some("it was replaced".to_owned());
         coverage.note_tables([(
             name.clone(),
-            Seen {
+            CatalogEntry {
                 stop,
-                ..Seen::default()
+                ..CatalogEntry::default()
             },
         )]);
         coverage.note_failure(&name, Some("it is not in the publication"));

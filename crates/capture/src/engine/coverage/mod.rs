@@ -40,8 +40,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::closing::{NO_TOMBSTONES, Output};
 use self::copy_settings::CopySettings;
 pub(crate) use self::copy_settings::TypeFidelity;
-pub(crate) use self::copying::Seen;
-use self::copying::Work;
+pub(crate) use self::copying::CatalogEntry;
+use self::copying::RuntimeState;
 use self::definitions::SentDefinition;
 #[cfg(feature = "postgres")]
 pub(crate) use self::states::Inspection;
@@ -90,7 +90,7 @@ struct GapLedger {
     sent: BTreeMap<String, SentDefinition>,
     /// The tables of a copy that foreign keys may have changed since their last snapshot. This is a stored format.
     cascaded: BTreeSet<String>,
-    work: Work,
+    work: RuntimeState,
     /// A stored member has changed since the last `take_record`.
     is_unstored: bool,
 }
@@ -241,7 +241,7 @@ impl Coverage {
             closing,
             orders: Vec::new(),
             sent,
-            work: Work::with_changes(&cascaded),
+            work: RuntimeState::with_changes(&cascaded),
             cascaded,
         };
         // The previous task may have ended before the worker had deleted the lost rows after a snapshot.

@@ -4,7 +4,7 @@
 use klamm_connect_api::Error;
 use serde_json::{Value, json};
 
-use super::copying::Known;
+use super::copying::TableState;
 use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
 use crate::engine::Name;
 use crate::engine::settings::naming::TOPIC_BYTES_MAX;
@@ -77,7 +77,7 @@ impl Coverage {
     }
 
     /// Returns the state of one table, with its reason and the progress of its snapshot.
-    fn facts(&self, state: &GapLedger, table: &str, known: &Known) -> Value {
+    fn facts(&self, state: &GapLedger, table: &str, known: &TableState) -> Value {
         let work = &state.work;
         let mut facts = self.named(&known.name);
         // The gap of a deleted topic names its table as the topic does.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::events::Change;
 use super::{Task, copy};
-use crate::engine::{Job, Name, Seen, Signal, TopicSignal};
+use crate::engine::{CatalogEntry, Job, Name, Signal, TopicSignal};
 use crate::limits::{MONGODB_CHUNKS_TIME, MONGODB_COPY_LIST_INTERVAL};
 use crate::mongodb::extended_json;
 use crate::mongodb::failure::{Failure, INVALID_OPTIONS};
@@ -139,7 +139,11 @@ impl Task<'_> {
         let now = Instant::now().into_std();
         if now >= self.list_due {
             let names = self.captured(primary).await?;
-            coverage.note_tables(names.into_iter().map(|name| (name, Seen::default())));
+            coverage.note_tables(
+                names
+                    .into_iter()
+                    .map(|name| (name, CatalogEntry::default())),
+            );
             self.list_due = now + MONGODB_COPY_LIST_INTERVAL;
         }
 

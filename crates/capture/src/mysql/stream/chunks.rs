@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use super::Stream;
 use super::visibility::Range;
 use crate::engine::{
-    Backlog, Change, Job, Name, Op, Phase, Seen, Signal, Spools, TopicSignal, TopicSignals, Window,
+    Backlog, CatalogEntry, Change, Job, Name, Op, Phase, Signal, Spools, TopicSignal, TopicSignals,
+    Window,
 };
 use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 use crate::mysql::binlog::{FilePosition, Gtid};
@@ -224,7 +225,7 @@ impl Stream<'_> {
             let seen = |name: Name| {
                 let json = serde_json::to_vec(&self.catalog.definition(&name))
                     .expect("a definition is JSON");
-                let seen = Seen {
+                let seen = CatalogEntry {
                     version: twox_hash::XxHash3_64::oneshot(&json),
                     is_left_out: false,
                     stop: self.position.stopped.get(&dotted(&name)).cloned(),

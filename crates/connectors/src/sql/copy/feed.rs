@@ -325,7 +325,7 @@ impl Feed {
             "topic": &*self.partition.topic,
             "schema": self.table.0,
             "table": self.table.1,
-            "lag": lag(context, &self.partition).filter(|_| is_serving),
+            "lag": if is_serving { lag(context, &self.partition) } else { None },
             "error": failure.or_else(|| flow?.rows.refusals.report()),
         });
         if is_rebuilding || self.is_migrating() {
@@ -338,13 +338,12 @@ impl Feed {
 impl Flow {
     /// Whether the table still has its columns. The target is asked only from time to time.
     async fn is_intact(&mut self, target: &mut Target, served: &TableName) -> Result<bool, Error> {
-        let Some(layout) = self
-            .state
-            .written()
-            .filter(|_| self.examined_at.elapsed() >= EXAMINE_INTERVAL)
-        else {
+        let Some(layout) = self.state.written() else {
             return Ok(true);
         };
+        if self.examined_at.elapsed() < EXAMINE_INTERVAL {
+            return Ok(true);
+        }
         let table =
             Table::read(&mut target.sink.database, &self.state.written_name(served)).await?;
         self.examined_at = Instant::now();
