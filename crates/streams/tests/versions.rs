@@ -290,7 +290,7 @@ async fn shifted_stores_of_one_input_roll_out_only_if_their_outputs_tell_them_ap
     for outputs in [["b", "c"], ["a", "a"]] {
         let reason = refusal(&site, version(true, outputs)).await?;
         assert!(
-            reason.contains("do not prove that it is the former store"),
+            reason.contains("may or may not be the store that was called"),
             "{reason}"
         );
     }

@@ -187,7 +187,7 @@ impl Kind {
             .into_iter();
 
         let advice = format!(
-            "One appears here once you have DESCRIBE on the topic name {}NAME.",
+            "This list shows each NAME for which an ACL allows you DESCRIBE on the topic resource {}NAME.",
             self.prefix
         );
         let nothing = empty(&format!("No {}s", self.label.to_lowercase()), advice);

@@ -99,8 +99,8 @@ pub(super) fn doubt(
         && !topology.logged_stores().any(may_be_confused);
     (!is_certain).then(|| {
         format!(
-            "its generated name has shifted, and its topics do not prove that it is the former store {former}. If it \
-             is that store, name it so explicitly"
+            "the topology change has renumbered this unnamed store, and it may or may not be the store that was called \
+             {former}. If it is, give it the explicit name {former}"
         )
     })
 }
