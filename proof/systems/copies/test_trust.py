@@ -75,6 +75,13 @@ class Comparisons(SqlCopyCase):
         until(lambda: self.operations("events").endswith("cd"))
         self.settles()
 
+    def test_a_column_that_lives_between_two_checks_of_the_catalog_leaves_the_target(self):
+        self.begin(Postgres(), Postgres(), "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.source.sql("ALTER TABLE t ADD n int; UPDATE t SET n = 5")
+        until(lambda: self.target.sql("SELECT 1 FROM t WHERE to_jsonb(t) ? 'n'"), pause=0.05)
+        self.source.sql("ALTER TABLE t DROP COLUMN n")
+        self.settles()
+
     def test_a_large_value_whose_column_is_renamed_before_it_is_looked_up_arrives(self):
         self.begin(
             Postgres(),

@@ -705,6 +705,31 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn rows_with_a_short_lived_definition_are_followed_by_that_of_the_catalog() {
+        let (coverage, _) = start(COPY, None).await;
+        let plan = || coverage.plan(&Backlog::default(), Instant::now());
+        let key = Schema::structure().field("id", Schema::int32());
+        let wide = key.clone().field("n", Schema::int32());
+        exist(&coverage, &["t"]);
+        coverage.note_definition(
+            "d.t",
+            Definition {
+                key: &key,
+                row: &wide,
+            },
+        );
+        plan();
+        coverage.note_description(&Job::description(("d".to_owned(), "t".to_owned())), false);
+
+        for (row, descriptions) in [(&wide, 0), (&key, 1)] {
+            coverage.note_definition_of_rows("d.t", Definition { key: &key, row });
+            let jobs = plan();
+            assert_eq!(jobs.len(), descriptions);
+            assert!(jobs.iter().all(Job::is_description));
+        }
+    }
+
+    #[tokio::test]
     async fn only_a_table_that_was_not_read_for_long_is_compared_in_the_background() {
         let (coverage, _) = start(COPY, None).await;
         exist(&coverage, &["t"]);

@@ -70,6 +70,20 @@ impl From<Column> for [u32; 3] {
 }
 
 impl Coverage {
+    /// Notes the definition with which a table's rows are sent. If it is a new one, the catalog's definition is sent
+    /// after it: the table may have changed back already, and a sink keeps the last definition that it has seen.
+    pub(crate) fn note_definition_of_rows(&self, table: &str, definition: Definition<'_>) {
+        let earlier = self.state().sent.get(table).cloned();
+        self.note_definition(table, definition);
+
+        let state = &mut *self.state();
+        if earlier.is_some_and(|earlier| state.sent.get(table) != Some(&earlier))
+            && let Some(known) = state.work.tables.get_mut(table)
+        {
+            known.described = None;
+        }
+    }
+
     /// Notes the definition with which a table's records are sent, if their readers follow it.
     pub(crate) fn note_definition(&self, table: &str, definition: Definition<'_>) {
         let is_copy = self.is_copy();

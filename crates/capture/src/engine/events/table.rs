@@ -313,7 +313,7 @@ impl Table {
             self.key_noted.call_once(|| {
                 common
                     .coverage
-                    .note_definition(&self.name, self.definition());
+                    .note_definition_of_rows(&self.name, self.definition());
                 let fields = Vec::from_iter(
                     self.key
                         .schema

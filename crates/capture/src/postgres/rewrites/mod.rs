@@ -58,6 +58,9 @@ pub(super) struct Storage {
     /// The names of a copy's partitions, by id. They are not stored either.
     #[serde(skip)]
     partitions: BTreeMap<u32, Name>,
+    /// The number of columns that each of a copy's tables has ever had. It is not stored either.
+    #[serde(skip)]
+    column_counts: BTreeMap<u32, u32>,
     /// The end of the log when this was read. The check takes it.
     #[serde(skip)]
     read_lsn: i64,
@@ -187,6 +190,8 @@ pub(super) async fn read(
          SELECT 'partition', 0::oid, c.oid, json_build_array(nspname, relname)
          FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE {is_copy} AND relispartition AND relkind = 'r'
          UNION ALL
+         SELECT 'columns', oid, relnatts::oid, 'null' FROM pg_class WHERE {is_copy} AND oid = ANY ('{{{ids}}}'::oid[])
+         UNION ALL
          SELECT 'end', 0::oid, 0::oid, to_json({LOG_END})"
     );
 
@@ -218,6 +223,7 @@ pub(super) async fn read(
                 let name = serde_json::from_str(json).map_err(malformed)?;
                 storage.partitions.insert(id, name);
             }
+            "columns" => drop(storage.column_counts.insert(table, id)),
             "end" => storage.read_lsn = json.parse().map_err(malformed)?,
             "holder" => {
                 // Here `table` is the id of a type that is made of the type `id`.
@@ -365,7 +371,9 @@ impl Rewrites {
         let labels = self.known.labels.values();
         let labels = Vec::from_iter(labels.filter(|label| types.contains(&label.type_id)));
 
-        let json = serde_json::to_vec(&(table, labels)).expect("numbers and texts are JSON");
+        // A column that was added and dropped between two checks shows only in the count.
+        let count = self.known.column_counts.get(&id);
+        let json = serde_json::to_vec(&(table, count, labels)).expect("numbers and texts are JSON");
         twox_hash::XxHash3_64::oneshot(&json) ^ u64::from(id)
     }
 
