@@ -95,6 +95,20 @@ pub fn survey(admin: &Admin) -> Operation<'_, Survey> {
     })
 }
 
+/// Returns why partitions must not be added to a topic, although brokers allow it. `None` for an ordinary topic.
+pub fn growth_risk(topic: &str) -> Option<String> {
+    let state = match topic {
+        "__consumer_offsets" => "existing groups and their committed offsets",
+        "__transaction_state" => "existing transactions",
+        "__share_group_state" => "the progress of existing share groups",
+        _ => return None,
+    };
+    Some(format!(
+        "cannot add partitions to {topic}: brokers find {state} by a hash that depends on its partition count, and \
+         would lose them"
+    ))
+}
+
 /// Fails if a rule protects one of these topics from deletion. DeleteTopics has no dry run, so a command asks this
 /// before its first step. It passes for a user who may not read the rules; the controller still refuses the deletion.
 #[inline(never)]

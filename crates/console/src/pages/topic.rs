@@ -119,6 +119,9 @@ pub(super) async fn add_partitions(visit: &Visit, name: &str) -> Result<String> 
         .number("total")?
         .ok_or_else(|| Problem::invalid("Enter the new partition count."))?;
     visit.record("total", total);
+    if let Some(risk) = klamm_operations::topic_rules::growth_risk(name) {
+        return Err(Problem::invalid(risk));
+    }
 
     let wanted = [(
         name.to_owned(),

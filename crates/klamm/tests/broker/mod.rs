@@ -182,6 +182,10 @@ fn slips_are_refused_before_anything_changes() {
     };
     refused(&["produce", "ordes"], "did you mean orders?");
     refused(
+        &["topic", "alter", "__consumer_offsets", "--partitions", "99"],
+        "would lose them",
+    );
+    refused(
         &["config", "delete", "--topic", "orders", "retention.mss"],
         "did you mean retention.ms?",
     );

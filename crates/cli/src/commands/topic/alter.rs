@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use klamm_client::{Admin, AlterConfig, ConfigResource, NewPartitions, ResourceType};
-use klamm_operations::{retention, shown};
+use klamm_operations::{retention, shown, topic_rules};
 
 use crate::commands::config::alter::confirm_retention;
 use crate::commands::config::deletion::check_deleted;
@@ -160,6 +160,10 @@ impl Alter {
         let Some(total) = self.partitions else {
             return Ok(());
         };
+        if let Some(risk) = topic_rules::growth_risk(&self.topic) {
+            return Err(Failure::new(risk));
+        }
+
         let new = NewPartitions {
             total,
             assignment: None,
