@@ -135,6 +135,12 @@ impl Coverage {
         copy.is_some_and(|copy| !copy.is_first_generation)
     }
 
+    /// Whether hidden values are also kept out of keys and generated columns. A copy of 0.3.0 keeps what it has.
+    pub(crate) fn hides_strictly(&self) -> bool {
+        let copy = self.copy.as_ref();
+        copy.is_some_and(|copy| !copy.is_first_generation)
+    }
+
     /// Whether a table has the state of another copy, whose target is this one's source.
     pub(crate) fn is_state_of_sink(&self, table: &str) -> bool {
         self.is_copy() && table.starts_with(copy::OWN_TABLES)

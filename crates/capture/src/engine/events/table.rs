@@ -187,6 +187,12 @@ impl Table {
                      source.column.reveal.list"
                 )));
             }
+            if common.coverage.hides_strictly() && common.excludes_column(&column)? {
+                return Err(Error::data(format!(
+                    "{column} is excluded, but the key would contain it; remove it from --exclude-columns, or add its \
+                     table to --exclude-tables"
+                )));
+            }
             if common.masks.hides(&column)? {
                 return Err(Error::data(format!(
                     "{column} is masked, but the key would contain it unmasked; choose another key with \

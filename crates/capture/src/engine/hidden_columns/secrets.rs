@@ -193,6 +193,26 @@ impl Secrets {
         Ok(())
     }
 
+    /// Holds a generated column to what is hidden of one of its inputs, which is a label with its
+    /// `SCHEMA.TABLE.COLUMN`.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn suspect_generated(
+        &mut self,
+        common: &CommonSettings,
+        key: &str,
+        label: String,
+        (input, name): (&str, String),
+    ) -> Result<(), Error> {
+        let by_settings = common.shown_chars(&name)?;
+        let by_settings = by_settings.map(|chars| HiddenColumn { name, chars });
+        let remembered = || self.0.get(key)?.get(input)?.clone();
+        if let Some(hidden) = by_settings.or_else(remembered) {
+            let known = self.0.entry(key.to_owned()).or_default();
+            known.entry(label).or_default().get_or_insert(hidden);
+        }
+        Ok(())
+    }
+
     /// Notes a column that exists beside the suspects under `key`, so that it does not seem new once they are gone.
     pub(crate) fn note_column(&mut self, key: &str, label: String) {
         if let Some(known) = self.0.get_mut(key) {

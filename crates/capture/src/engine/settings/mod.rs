@@ -313,6 +313,11 @@ impl CommonSettings {
         Ok(self.columns.includes(&name)? && !self.withheld.has(&name))
     }
 
+    /// Whether the column lists leave `SCHEMA.TABLE.COLUMN` out.
+    pub(crate) fn excludes_column(&self, name: &str) -> Result<bool, Error> {
+        Ok(!self.columns.includes(name)?)
+    }
+
     /// Whether events may hide this column of a table's own key. Offsets must not have its values then.
     pub(crate) fn hides_key_column(&self, (namespace, table): &Name, column: &str) -> bool {
         let name = format!("{namespace}.{table}.{column}");

@@ -200,6 +200,12 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut ColumnDeclaration) -> Optio
         declared.has_computed_default = column.default.is_none() && !is_null;
     } else if tokens.eat("AS") {
         declared.is_generated = true;
+        let expression = tokens.group().map(|group| group.rest).unwrap_or_default();
+        let words = expression.iter().filter_map(|token| match token {
+            Token::Word(word) | Token::Quoted(word) => Some(word.clone()),
+            Token::Text(_) | Token::Sign(_) => None,
+        });
+        column.expression_words = words.collect();
     } else if tokens.eat("UNSIGNED") {
         column.is_unsigned = true;
     } else if tokens.eat("ZEROFILL") {

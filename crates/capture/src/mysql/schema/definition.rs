@@ -43,6 +43,9 @@ pub(crate) struct Column {
     pub(crate) default: Option<String>,
     /// It has AUTO_INCREMENT or ON UPDATE.
     pub(crate) is_automatic: bool,
+    /// The words and names in the expression of a generated column, which include the columns that it reads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) expression_words: Vec<String>,
     #[serde(default, skip_serializing_if = "ColumnHistory::is_same")]
     pub(crate) past: ColumnHistory,
 }

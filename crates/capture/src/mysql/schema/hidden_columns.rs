@@ -29,6 +29,7 @@ impl Catalog {
         definition: &Definition,
         today: Option<&Definition>,
     ) -> Result<(), Error> {
+        self.suspect_generated(capture, name, definition)?;
         let columns = definition
             .columns
             .iter()
@@ -45,6 +46,7 @@ impl Catalog {
         name: &Name,
         definition: &Definition,
     ) -> Result<(), Error> {
+        self.suspect_generated(capture, name, definition)?;
         let columns = definition.columns.iter();
         let columns = columns.map(|column| (label(&column.name), column.name.as_str()));
         self.secrets
@@ -123,7 +125,16 @@ impl Catalog {
     ) -> Result<(), Error> {
         self.secrets = earlier.secrets.clone();
         if self.secrets.is_empty() {
-            return self.learn_hidden(capture);
+            self.learn_hidden(capture)?;
+            // Even without a past, a generated column may have to be left out.
+            for (name, now) in self.tables.clone() {
+                if let Some(now) = now
+                    && self.secrets.has(&qualified(&name))
+                {
+                    self.check_hidden(capture, &name, &now, Some(&now))?;
+                }
+            }
+            return Ok(());
         }
 
         let gone = Vec::from_iter(
@@ -159,6 +170,32 @@ impl Catalog {
         }
 
         self.learn_hidden(capture)
+    }
+
+    /// Notes the generated columns that are computed from hidden ones. Such an input always precedes its column if it
+    /// is generated itself, so one pass follows a chain.
+    fn suspect_generated(
+        &mut self,
+        capture: &Capture,
+        name: &Name,
+        definition: &Definition,
+    ) -> Result<(), Error> {
+        if !capture.common.coverage.hides_strictly() {
+            return Ok(());
+        }
+        for column in &definition.columns {
+            let words = column.expression_words.iter();
+            for index in words.filter_map(|word| definition.index_of(word)) {
+                let input = &definition.columns[index].name;
+                self.secrets.suspect_generated(
+                    &capture.common,
+                    &qualified(name),
+                    label(&column.name),
+                    (&label(input), format!("{}.{input}", dotted(name))),
+                )?;
+            }
+        }
+        Ok(())
     }
 
     fn move_hidden(&mut self, capture: &Capture, old: &Name, new: &Name) -> Result<(), Error> {
