@@ -48,10 +48,11 @@ fn with_charset(sized: String, column: &Column) -> Option<String> {
     Some(format!("{sized} CHARACTER SET {charset}"))
 }
 
-/// `None` if an option is not known, or has a character whose quoting depends on the target's SQL mode.
+/// `None` if an option has a character whose quoting depends on the target's SQL mode, or one that the server may show
+/// as `?`. The binlog has the real character then, and both must give the same type.
 fn with_options(name: &str, column: &Column) -> Option<String> {
-    let is_awkward = |option: &String| option.contains(['\\', '\0']);
-    if column.may_have_lost_options || column.options.iter().any(is_awkward) {
+    let is_awkward = |letter: char| matches!(letter, '\\' | '\0' | '?') || letter.len_utf8() == 4;
+    if column.options.concat().contains(is_awkward) {
         return None;
     }
 
