@@ -224,6 +224,41 @@ class Dependents(SqlCopyCase):
         self.settles()
         self.assertIn("REFERENCES `test`.`t`", target.admin("SHOW CREATE TABLE other.notes"))
 
+    def keeps_rows_under_a_foreign_key_between_copied_tables(self, target: Postgres | MySql) -> None:
+        tables = """CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY, p int, v text);
+            INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1, 1, 'a')"""
+        self.begin(Postgres(), target, tables)
+        reference = "ALTER TABLE child ADD CONSTRAINT mine FOREIGN KEY (p) REFERENCES parent (id)"
+        target.sql(f"{reference}; ALTER TABLE child ADD CONSTRAINT once UNIQUE (p)")
+
+        # The rows are retried, even after a restart, once the parent has arrived and the unique key is gone.
+        self.source.sql(r"INSERT INTO child VALUES (2, 2, 'it''s a \'), (3, 1, 'c')")
+        self.copy.waits("child", "2 rows")
+        self.dev.kill()
+        self.dev.start()
+        self.source.sql("INSERT INTO parent VALUES (2)")
+        self.copy.waits("child", "1 row")
+        target.sql("ALTER TABLE child DROP CONSTRAINT mine; ALTER TABLE child DROP CONSTRAINT once")
+        self.settles()
+
+        target.sql(f"{reference} ON DELETE CASCADE")
+        self.source.sql("DELETE FROM parent WHERE id = 1")
+        becomes(lambda: target.sql("SELECT id FROM child"), "2")
+        self.copy.waits("child", "foreign key mine has an ON DELETE")
+        self.dev.kill()
+        target.sql("ALTER TABLE child DROP CONSTRAINT mine")
+        self.dev.start()
+        self.settles()
+
+    def test_postgres_keeps_rows_under_a_foreign_key_between_copied_tables(self) -> None:
+        self.keeps_rows_under_a_foreign_key_between_copied_tables(Postgres())
+
+    def test_mysql_keeps_rows_under_a_foreign_key_between_copied_tables(self) -> None:
+        self.keeps_rows_under_a_foreign_key_between_copied_tables(MySql())
+
+    def test_mariadb_keeps_rows_under_a_foreign_key_between_copied_tables(self) -> None:
+        self.keeps_rows_under_a_foreign_key_between_copied_tables(MariaDbWithLog())
+
     def test_mysql_keeps_triggers_and_foreign_keys(self) -> None:
         self.keeps_triggers_and_foreign_keys(MySql())
 

@@ -212,6 +212,64 @@ class Sources(SqlCopyCase):
     def test_a_column_of_mariadb_that_may_be_an_excluded_one_is_left_out(self):
         self.withholds_a_suspect(MariaDbWithLog())
 
+    def hides_a_key(self, source, rekeying):
+        home = Sql(source.url).home
+        self.source = self.started(source)
+        self.target = self.started(Postgres())
+        source.sql(f"""{OTHER}
+            CREATE TABLE late (id int PRIMARY KEY, token varchar(9)); INSERT INTO late VALUES (1, 'hush')""")
+        self.configure("--exclude-columns=.*token")
+        becomes(lambda: self.target.sql("SELECT * FROM late"), "1")
+        source.sql("CREATE TABLE early (token varchar(9) PRIMARY KEY); INSERT INTO early VALUES ('hush')")
+        self.copy.waits("early", f"{home}.early.token is excluded")
+
+        source.sql(f"""ALTER TABLE late {rekeying}, ADD PRIMARY KEY (token); INSERT INTO late VALUES (2, 'hush2');
+            INSERT INTO early VALUES ('hush2'); INSERT INTO other VALUES (2)""")
+        self.copy.waits("late", f"{home}.late.token is excluded")
+        self.settles("early", "late")
+        self.assertEqual(self.target.sql("SELECT * FROM late; SELECT to_regclass('early')"), "1")
+
+        self.configure("--replace", "--reveal")
+        self.settles()
+
+    def test_a_table_of_postgres_waits_while_its_key_is_excluded(self):
+        self.hides_a_key(Postgres(), "DROP CONSTRAINT late_pkey")
+
+    def test_a_table_of_mariadb_waits_while_its_key_is_excluded(self):
+        self.hides_a_key(MariaDbWithLog(), "DROP PRIMARY KEY")
+
+    def test_a_column_that_is_generated_from_an_excluded_one_is_left_out(self):
+        self.source = self.started(MySql())
+        self.target = self.started(Postgres())
+        self.source.sql("""CREATE TABLE users (id int PRIMARY KEY, token text, low text AS (lower(token)),
+            twice int AS (2 * id)); INSERT INTO users (id, token) VALUES (1, 'hush')""")
+        self.configure("--exclude-columns=test.users.token")
+        self.reports("warnings", "test.users.low is not copied")
+        self.source.sql("""ALTER TABLE users ADD chained text AS (trim(LOW)) STORED;
+            INSERT INTO users (id, token) VALUES (2, 'hush')""")
+        self.reports("warnings", "test.users.chained is not copied")
+        becomes(lambda: self.target.sql("SELECT * FROM users ORDER BY id"), "1|2\n2|4")
+        self.assertNotIn("hush", str(self.dev.events("copy-shop.test.users")))
+
+    def test_a_number_that_the_json_of_mysql_would_round_is_refused(self):
+        self.begin(Postgres(), MySql(), "CREATE TABLE t (id int PRIMARY KEY, doc jsonb)")
+        self.source.sql("INSERT INTO t VALUES (1, '[12345678901234567890123]'), (2, '[0.1, 9223372036854775807]')")
+        self.copy.waits("t", "would round 12345678901234567890123; round the value in the source")
+        becomes(lambda: self.target.sql("SELECT id FROM t"), "2")
+
+        self.configure("--replace", "--exclude-columns=public.t.doc")
+        until(lambda: self.copy.run("resync", "public.t"))
+        becomes(lambda: self.target.sql("SELECT * FROM t ORDER BY id"), "1\n2")
+        self.copy.becomes_current()
+
+    def test_an_enum_of_mysql_has_the_same_type_in_a_snapshot_and_in_the_binlog(self):
+        table = "CREATE TABLE t (id int PRIMARY KEY, e enum('a', 'b'), s set('x', 'y'), smile enum('😀'))"
+        self.begin(MySql(), MySql(), f"{table}; INSERT INTO t VALUES (1, 'a', 'x,y', NULL)")
+        types = {"id": "int", "e": "enum", "s": "set", "smile": "longtext"}
+        self.assertEqual(Sql(self.target.url).types("test", "t"), types)
+        self.assertEqual(self.writes_for("t", "INSERT INTO t VALUES (2, 'b', '', '😀')"), "c")
+        self.assertEqual(Sql(self.target.url).types("test", "t"), types)
+
     def test_the_printed_statements_give_tables_their_replica_identity(self):
         self.begin(Postgres(), Postgres(), OTHER)
         self.source.sql("""ALTER TABLE other DROP CONSTRAINT other_pkey;

@@ -4,6 +4,7 @@
 use klamm_connect_api::data::Digits;
 
 use super::dialect::Dialect;
+use crate::types::from_hex;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Capacity {
@@ -148,6 +149,28 @@ impl Capacity {
     }
 }
 
+/// Returns the first number of a JSON literal that MySQL would round. It keeps only 64-bit integers and doubles.
+pub(super) fn rounded_in_json(literal: &str) -> Option<String> {
+    let hex = literal.strip_prefix("_utf8mb4 X'");
+    let decoded = hex.and_then(|hex| from_hex(hex.trim_end_matches('\'')));
+    let json = decoded.as_deref().unwrap_or(literal.as_bytes());
+
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    let mut words = json.split(|byte| {
+        is_in_string ^= *byte == b'"' && !is_escaped;
+        is_escaped = *byte == b'\\' && !is_escaped;
+        is_in_string || !(byte.is_ascii_digit() || b"+-.eE".contains(byte))
+    });
+    words.find_map(|word| {
+        let number = str::from_utf8(word).ok()?;
+        let is_exact = Digits::parse(number)?.fits_f64()
+            || number.parse::<i64>().is_ok()
+            || number.parse::<u64>().is_ok();
+        (!is_exact).then(|| number.to_owned())
+    })
+}
+
 /// A text cut around its time of day.
 struct Clock<'t> {
     date: &'t str,
@@ -177,6 +200,26 @@ impl<'t> Clock<'t> {
 mod tests {
     use super::Dialect::{MySql, Postgres, Sqlite};
     use super::*;
+
+    #[test]
+    fn only_a_number_outside_of_strings_is_rounded_in_json() {
+        const LONG: &str = "12345678901234567890123";
+        for (json, expected) in [
+            (format!(r#"{{"a":true,"b":[1.5e3,{LONG}]}}"#), Some(LONG)),
+            (format!(r#"["it's \\",{LONG}]"#), Some(LONG)),
+            (format!(r#"["{LONG}","\"{LONG}"]"#), None),
+            (
+                "[18446744073709551615,-9223372036854775807,0.1,false]".to_owned(),
+                None,
+            ),
+        ] {
+            assert_eq!(
+                rounded_in_json(&MySql.string(&json)).as_deref(),
+                expected,
+                "{json}"
+            );
+        }
+    }
 
     #[test]
     fn a_column_keeps_the_first_value_and_would_change_the_second() {

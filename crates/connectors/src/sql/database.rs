@@ -19,6 +19,9 @@ use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
 #[cfg(feature = "mysql")]
 const MYSQL_DATA_ERRORS: [u16; 7] = [1364, 1366, 1300, 3819, 3854, 3988, 1644];
 
+/// MySQL's SQLSTATE for a violated unique key.
+const MYSQL_DUPLICATE_KEY: &str = "23000";
+
 /// The largest `wait_timeout` that MySQL accepts on every platform.
 const IDLE_SECONDS_MAX: u64 = 2_147_483;
 
@@ -301,7 +304,13 @@ impl Database {
             .as_ref()
             .err()
             .and_then(sqlx::Error::as_database_error);
-        self.refusal = refusal.map(|error| error.code().unwrap_or_default().into_owned());
+        self.refusal = refusal.map(|error| {
+            if is_upsert_guard(error.message()) {
+                MYSQL_DUPLICATE_KEY.to_owned()
+            } else {
+                error.code().unwrap_or_default().into_owned()
+            }
+        });
         let outcome = outcome.map_err(|error| self.classify(&error));
 
         let is_usable = match &outcome {
@@ -352,8 +361,7 @@ impl Database {
                 .any(|class| code.starts_with(class)),
         };
 
-        // The sink's upsert for MySQL overflows on purpose if it meets another row, and the error quotes that sum.
-        if is_data && text(error).contains(&format!("{OVERFLOW} + ")) {
+        if is_data && is_upsert_guard(&text(error)) {
             return Error::data("another row has the same value in a unique key");
         }
         if is_data {
@@ -362,6 +370,11 @@ impl Database {
             Error::retriable(text(error))
         }
     }
+}
+
+/// The sink's upsert for MySQL overflows on purpose if it meets another row, and the error quotes that sum.
+fn is_upsert_guard(message: &str) -> bool {
+    message.contains(&format!("{OVERFLOW} + "))
 }
 
 #[cfg(feature = "mysql")]

@@ -823,11 +823,17 @@ impl SqlSink {
 
     /// Gives each literal the form for its column's type. Fails if a column would round it, unless that is allowed.
     fn adapt(&self, table: &TableName, cells: &mut [Cell]) -> Result<(), Error> {
-        self.tables[table].adapt(cells);
-        if self.rounds {
+        let known = &self.tables[table];
+        known.adapt(cells);
+        if self.fixed_table.is_some() {
+            // A copy chooses its columns' types, and never rounds.
+            let advice = "round the value in the source, or add the column to --exclude-columns and resync the table";
+            known.check_json(cells, advice)?;
+            known.check_values(cells, advice)
+        } else if self.rounds {
             Ok(())
         } else {
-            self.tables[table].check_values(cells)
+            known.check_values(cells, "change its type or set rounding.enabled=true")
         }
     }
 

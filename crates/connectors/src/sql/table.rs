@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use klamm_connect_api::Error;
 use klamm_connect_api::data::Schema;
 
-use super::capacity::Capacity;
+use super::capacity::{Capacity, rounded_in_json};
 use super::database::{Database, cell_text as text};
 use super::dialect::{Dialect, TableName};
 use super::row::{Cell, Holder};
@@ -230,7 +230,8 @@ impl Table {
         })
     }
 
-    pub(super) fn check_values(&self, cells: &[Cell]) -> Result<(), Error> {
+    /// Fails with this advice if a column would round or truncate its cell.
+    pub(super) fn check_values(&self, cells: &[Cell], advice: &str) -> Result<(), Error> {
         for cell in cells {
             if let Some(Column {
                 column_type,
@@ -240,10 +241,27 @@ impl Table {
                 && capacity.changes(&cell.literal)
             {
                 return Err(Error::data(format!(
-                    "the column {} of type {column_type} would round or truncate {:.60}; change its type or set \
-                     rounding.enabled=true",
+                    "the column {} of type {column_type} would round or truncate {:.60}; {advice}",
                     cell.name,
                     cell.literal.trim_start_matches('E')
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::check_values`], for the numbers in MySQL's JSON columns.
+    pub(super) fn check_json(&self, cells: &[Cell], advice: &str) -> Result<(), Error> {
+        if self.dialect != Dialect::MySql {
+            return Ok(());
+        }
+        for cell in cells {
+            if self.column_type(&cell.name) == Some("json")
+                && let Some(number) = rounded_in_json(&cell.literal)
+            {
+                return Err(Error::data(format!(
+                    "the column {} of type json would round {number:.60}; {advice}",
+                    cell.name
                 )));
             }
         }

@@ -119,8 +119,8 @@ fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
     output.bytes(lines.render().as_bytes())?;
 
     if status.tables.iter().any(|table| table.waits_at_target) {
-        output.line("If a target has rejected a value, correct it in the source. A SQL target then recovers by itself; \
-            for an Iceberg target, resync the table with --rebuild.")?;
+        output.line("If a target has rejected a row, correct or delete it in the source, and the table recovers by itself. \
+            If you drop or exclude the rejected column instead, also resync the table.")?;
     }
     if let Some(bytes) = status.retained_bytes
         && status.state != TableState::Current.word()

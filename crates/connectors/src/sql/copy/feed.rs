@@ -156,7 +156,9 @@ impl Feed {
             }
             Phase::Flowing(flow) => {
                 flow.is_seeking = false;
-                if flow.is_intact(target, &self.table).await? {
+                if flow.follow_cascade(target, &self.table).await?
+                    && flow.is_intact(target, &self.table).await?
+                {
                     return self.flow(target, records).await;
                 }
             }
@@ -191,6 +193,8 @@ impl Feed {
             *records =
                 &records[records.partition_point(|record| record.offset < flow.state.offset)..];
             let Some(first) = records.first() else {
+                let database = &mut target.sink.database;
+                flow.rows.retry(database, &mut flow.state).await?;
                 return self.finish_rebuild(target).await;
             };
 
@@ -311,7 +315,7 @@ impl Feed {
     }
 
     /// Returns the members of a sink's report that `klamm_operations::databases` reads.
-    pub(super) fn facts(&self, context: &SinkTaskContext) -> Value {
+    pub(super) fn facts(&self, target: &Target) -> Value {
         let flow = match &self.phase {
             Phase::Flowing(flow) => Some(flow),
             _ => None,
@@ -321,12 +325,15 @@ impl Feed {
             flow.is_some_and(|flow| !flow.is_seeking && flow.state.tables.served.is_some());
 
         let failure = self.failure.as_ref().map(|failure| failure.reason.clone());
+        let error = failure
+            .or_else(|| target.cascades.report(&self.table))
+            .or_else(|| flow?.rows.refusals.report());
         let mut facts = json!({
             "topic": &*self.partition.topic,
             "schema": self.table.0,
             "table": self.table.1,
-            "lag": if is_serving { lag(context, &self.partition) } else { None },
-            "error": failure.or_else(|| flow?.rows.refusals.report()),
+            "lag": if is_serving { lag(&target.context, &self.partition) } else { None },
+            "error": error,
         });
         if is_rebuilding || self.is_migrating() {
             facts["is_migrating"] = true.into();
@@ -336,6 +343,28 @@ impl Feed {
 }
 
 impl Flow {
+    /// Stores that the table has a foreign key with an action. Returns false once that is gone, so that the table is
+    /// rebuilt.
+    async fn follow_cascade(
+        &mut self,
+        target: &mut Target,
+        served: &TableName,
+    ) -> Result<bool, Error> {
+        if !target.cascades.has(served) {
+            return Ok(!self.state.tables.has_had_cascade);
+        }
+        if !self.state.tables.has_had_cascade {
+            let mut tables = self.state.tables.clone();
+            tables.has_had_cascade = true;
+            let offset = self.state.offset;
+            let database = &mut target.sink.database;
+            self.state
+                .store(database, String::new(), offset, Some(tables))
+                .await?;
+        }
+        Ok(true)
+    }
+
     /// Whether the table still has its columns. The target is asked only from time to time.
     async fn is_intact(&mut self, target: &mut Target, served: &TableName) -> Result<bool, Error> {
         let Some(layout) = self.state.written() else {

@@ -295,6 +295,9 @@ impl Migration {
         }
         if self.is_fresh {
             transactional += &Refusals::clearing(dialect, &state.topic);
+        } else if !statements.is_empty() || !self.writes.is_empty() {
+            // The stored statements name the table and the columns of before.
+            transactional += &Refusals::ending_retries(dialect, &state.topic);
         }
         state
             .store(database, transactional, offset, Some(self.tables.clone()))

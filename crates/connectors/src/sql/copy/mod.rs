@@ -5,6 +5,7 @@
 //! written waits alone, while the others go on (`feed.rs`).
 
 mod alteration;
+mod cascades;
 mod catalog;
 mod dependents;
 mod feed;
@@ -29,6 +30,7 @@ use klamm_connect_api::{
 use serde_json::json;
 use tokio::sync::Semaphore;
 
+use self::cascades::Cascades;
 use self::feed::Feed;
 use self::target::{OFFSET_METADATA, Target};
 use super::database::{Database, cell_text};
@@ -153,6 +155,7 @@ fn target(config: &Config, context: SinkTaskContext) -> Result<Target, Error> {
         sink,
         destination,
         context,
+        cascades: Cascades::default(),
         migrations: Arc::new(Semaphore::new(MIGRATIONS_MAX)),
     })
 }
@@ -207,7 +210,9 @@ impl SinkTask for CopyTask {
         // A report vouches for the quiet tables too, so the target must confirm their states first.
         let is_report_due = now >= self.report_due;
         if is_report_due {
-            let versions = state::versions(&mut self.target.sink.database).await?;
+            let database = &mut self.target.sink.database;
+            let versions = state::versions(database).await?;
+            self.target.cascades.refresh(database, now).await?;
             for (topic, feed) in &mut self.feeds {
                 feed.check_version(versions.get(&**topic).copied());
             }
@@ -231,7 +236,7 @@ impl SinkTask for CopyTask {
         }
         if is_report_due {
             self.report_due = now + REPORT_INTERVAL;
-            let tables = Vec::from_iter(self.feeds.values().map(|feed| feed.facts(context)));
+            let tables = Vec::from_iter(self.feeds.values().map(|feed| feed.facts(&self.target)));
             context.set_facts(json!({ "tables": tables }));
         }
         Ok(())

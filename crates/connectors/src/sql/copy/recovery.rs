@@ -114,6 +114,9 @@ async fn of_stored(
     if tables.run != fresh.run || tables.topic_id != fresh.topic_id || stored.offset > end {
         return Ok(Course::Restart(Some(served)));
     }
+    if tables.has_had_cascade && !target.cascades.has(name) {
+        return Ok(Course::Restart(Some(served)));
+    }
 
     if tables.rebuild.is_none() {
         // The table may be one of the user's by now, so only the user can have it emptied.

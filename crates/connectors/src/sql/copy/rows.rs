@@ -2,16 +2,22 @@
 //!
 //! A row that the target cannot store is noted under its key, and the rows after it go on. The next record of that key
 //! ends the refusal, so the table recovers as soon as the source row is corrected or deleted.
+//!
+//! A constraint or a trigger may accept a row later, as a foreign key does once its parent row has arrived. So the
+//! statement of such a row is stored with its refusal, and is retried.
 
 use std::fmt::Write;
+use std::time::{Duration, Instant};
 
 use klamm_columns::copy::{Definition, is_alike, is_definition, signature};
 use klamm_connect_api::data::Value;
+use klamm_connect_api::unstable::Backoff;
 use klamm_connect_api::{Error, SinkRecord};
 
 use super::state::{Refusals, State};
 use crate::change::{Change, Typed, key_text};
 use crate::logical;
+use crate::sql::database::Database;
 use crate::sql::dialect::{Dialect, TableName, postgres_text};
 use crate::sql::sink::SqlSink;
 
@@ -19,8 +25,11 @@ const BATCH_RECORDS: usize = 1000;
 const BATCH_BYTES: usize = 2 << 20;
 /// Fewer rows are written faster by one `INSERT` than by `COPY`.
 const BULK_RECORDS_MIN: usize = 100;
-/// The classes of SQLSTATE for a constraint and a trigger, which refuse the delete of a row that exists.
+/// The classes of SQLSTATE for a constraint and a trigger, whose decisions depend on more than the row.
 const VETOES: [&str; 3] = ["23", "P0", "45"];
+/// The other tables wait while this many rows are retried.
+const RETRY_ROWS: usize = 100;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 pub(super) struct RowWriter {
     pub(super) refusals: Refusals,
@@ -28,6 +37,10 @@ pub(super) struct RowWriter {
     batch_records: usize,
     /// No `COPY` has failed yet, as one does if the table has one of its rows already.
     loads_in_bulk: bool,
+    retry_due: Instant,
+    retry_backoff: Backoff,
+    /// The key at which the retries continue. `None` if they start with the first.
+    last_retried: Option<i64>,
 }
 
 impl RowWriter {
@@ -36,7 +49,48 @@ impl RowWriter {
             refusals,
             batch_records: BATCH_RECORDS,
             loads_in_bulk: true,
+            retry_due: Instant::now(),
+            retry_backoff: RETRY_BACKOFF,
+            last_retried: None,
         }
+    }
+
+    /// Retries some of the rows that a constraint or a trigger has refused, if that is due.
+    pub(super) async fn retry(
+        &mut self,
+        database: &mut Database,
+        state: &mut State,
+    ) -> Result<(), Error> {
+        if self.refusals.keys.is_empty() || Instant::now() < self.retry_due {
+            return Ok(());
+        }
+
+        let rows = Refusals::retries(database, &state.topic, self.last_retried, RETRY_ROWS).await?;
+        let has_more = rows.len() == RETRY_ROWS;
+        self.last_retried = if has_more {
+            rows.last().map(|(key, _)| *key)
+        } else {
+            None
+        };
+
+        let refused_before = self.refusals.keys.len();
+        for (key, mut statements) in rows {
+            statements += &Refusals::removal(database.dialect, &state.topic, &[key]);
+            match state.store(database, statements, state.offset, None).await {
+                Ok(()) => {
+                    self.refusals.keys.remove(&key);
+                }
+                Err(error) if error.is_data() => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        if self.refusals.keys.len() == refused_before {
+            self.retry_due = Instant::now() + self.retry_backoff.next_pause();
+            return Ok(());
+        }
+        self.retry_backoff = RETRY_BACKOFF;
+        self.refusals.renew_example(database, &state.topic).await
     }
 
     /// Writes some of the leading records, and returns how many are done. That is 0 if the call has to be repeated.
@@ -155,14 +209,21 @@ impl RowWriter {
             Err(error) => error,
         };
 
-        let code = sink.database.refusal.clone().unwrap_or_default();
+        let code = sink.database.refusal.as_deref().unwrap_or_default();
+        let is_veto = VETOES.iter().any(|class| code.starts_with(class));
         let error = sink.diagnose(records, error).await;
         match records {
             _ if !error.is_data() => return Err(error),
             [record] if matches!(Change::of(record), Change::Put(_)) => {
-                self.refuse(sink, state, record, &error).await?;
+                let retry = if is_veto {
+                    Some(sink.statements(records).await?)
+                } else {
+                    None
+                };
+                self.refuse(sink, state, record, &error, retry.as_deref())
+                    .await?;
             }
-            [_] if VETOES.iter().any(|class| code.starts_with(class)) => return Err(error),
+            [_] if is_veto => return Err(error),
             // The target cannot express the key of this delete, so it has no such row.
             [_] => {
                 self.store(sink, state, String::new(), records, &mended)
@@ -208,12 +269,13 @@ impl RowWriter {
         state: &mut State,
         record: &SinkRecord,
         error: &Error,
+        retry: Option<&str>,
     ) -> Result<(), Error> {
         let database = &mut sink.database;
         let key = key_hash(record);
         // The reason may quote the very character that the target refuses.
         let reason = format!("{:.1000}", error.to_string().replace('\0', "\\0"));
-        let statements = Refusals::addition(database.dialect, &state.topic, key, &reason);
+        let statements = Refusals::addition(database.dialect, &state.topic, key, &reason, retry);
         state
             .store(database, statements, record.offset + 1, None)
             .await?;

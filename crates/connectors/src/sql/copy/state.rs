@@ -42,6 +42,9 @@ pub(super) struct Tables {
     /// MySQL commits DDL by itself, so this is stored before. While it is set, the layouts may be wrong.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_changing: bool,
+    /// The served table has had a foreign key with an action, which may have changed its rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_had_cascade: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -90,7 +93,8 @@ async fn create_tables(database: &mut Database) -> Result<(), Error> {
     // The table that is looked for comes last, so the other one exists whenever that does.
     let statements = format!(
         "CREATE TABLE IF NOT EXISTS {OWN_TABLES}_refused (
-             topic {topic}, key_hash BIGINT, reason {text} NOT NULL, PRIMARY KEY (topic, key_hash)){engine};
+             topic {topic}, key_hash BIGINT, reason {text} NOT NULL, retry {text},
+             PRIMARY KEY (topic, key_hash)){engine};
          CREATE TABLE IF NOT EXISTS {OWN_TABLES} (
              topic {topic} PRIMARY KEY, version BIGINT NOT NULL, next_offset BIGINT NOT NULL,
              layouts {text} NOT NULL){engine}"
@@ -274,13 +278,48 @@ impl Refusals {
         format!("; DELETE {}", Self::rows(dialect, topic))
     }
 
-    /// Returns the statements that store a refusal, each after a semicolon.
-    pub(super) fn addition(dialect: Dialect, topic: &str, key: i64, reason: &str) -> String {
+    /// Returns the statements that store a refusal, each after a semicolon. `retry` has the statements that write the
+    /// row, if they may succeed later.
+    pub(super) fn addition(
+        dialect: Dialect,
+        topic: &str,
+        key: i64,
+        reason: &str,
+        retry: Option<&str>,
+    ) -> String {
         format!(
-            "{}; INSERT INTO {OWN_TABLES}_refused VALUES ({}, {key}, {})",
+            "{}; INSERT INTO {OWN_TABLES}_refused VALUES ({}, {key}, {}, {})",
             Self::removal(dialect, topic, &[key]),
             dialect.string(topic),
-            dialect.string(reason)
+            dialect.string(reason),
+            retry.map_or("NULL".to_owned(), |retry| dialect.string(retry))
+        )
+    }
+
+    /// Returns the keys and statements of the next rows that can be retried, in the order of their keys.
+    pub(super) async fn retries(
+        database: &mut Database,
+        topic: &str,
+        after: Option<i64>,
+        limit: usize,
+    ) -> Result<Vec<(i64, String)>, Error> {
+        let after = after.map(|key| format!("AND key_hash > {key}"));
+        let query = format!(
+            "SELECT key_hash, retry {} AND retry IS NOT NULL {} ORDER BY key_hash LIMIT {limit}",
+            Self::rows(database.dialect, topic),
+            after.unwrap_or_default()
+        );
+        let rows = database.query(query).await?.rows;
+        rows.iter()
+            .map(|row| Ok((number(&cell_text(row, 0))?, cell_text(row, 1))))
+            .collect()
+    }
+
+    /// Returns the statement that keeps the refusals but forgets their retries, after a semicolon.
+    pub(super) fn ending_retries(dialect: Dialect, topic: &str) -> String {
+        format!(
+            "; UPDATE {OWN_TABLES}_refused SET retry = NULL WHERE topic = {}",
+            dialect.string(topic)
         )
     }
 
