@@ -65,8 +65,8 @@ impl KeptPrefix {
         }
         if *self.0.get_or_init(|| keys.prefix.clone()) != keys.prefix {
             return Err(SerdeError::Unwritable(
-                "keys of this schema were stored under two schema ids, but a Registry instance tracks only one of \
-                 them; give each application its own Registry"
+                "the stored keys use two different ids for this schema, but serdes that share a Registry must all \
+                 write the same id; give each Streams application its own Registry"
                     .to_owned(),
             ));
         }

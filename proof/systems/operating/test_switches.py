@@ -34,7 +34,7 @@ class Switches(Case):
 
         commit(old, 1)
         self.sh("klamm topic delete again; klamm topic delete-records erased --before 1 --execute")
-        self.assertIn("keeps the deleted offsets 0 to 0", self.sh(f"klamm migrate compare {both}", 1))
+        self.assertIn("target still has offsets 0 to 0", self.sh(f"klamm migrate compare {both}", 1))
         until(lambda: "created" in self.sh("klamm topic create again --partitions 1", None), what="the new topic")
         write(old, "again", ["second life"])
         producer = Producer({"bootstrap.servers": old})

@@ -275,7 +275,7 @@ impl Mirror {
                 let first = erased.start;
                 let last = erased.end - 1;
                 walk.result.differences.push(format!(
-                    "the copy keeps the deleted offsets {first} to {last}"
+                    "the target still has offsets {first} to {last}, which the source has deleted"
                 ));
             }
         }

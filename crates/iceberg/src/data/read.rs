@@ -261,7 +261,10 @@ impl Node {
                 if has_other_unit
                     || matches!(converted, ConvertedType::UINT_32 | ConvertedType::UINT_64)
                 {
-                    return Err(unsupported(field, "has a type that Iceberg does not write"));
+                    return Err(unsupported(
+                        field,
+                        "has an unsupported type: an unsigned integer, or a time or timestamp not in microseconds",
+                    ));
                 }
 
                 *next_leaf += 1;

@@ -96,7 +96,7 @@ pub(crate) fn group_refusal(flow: &Flow, group: &str) -> Option<String> {
     if !super::has_checkpoints(flow) {
         Some("gets no checkpoints: emit.checkpoints or emit.offset-syncs is off".to_owned())
     } else if group.is_empty() || group.contains(',') || group.trim() != group {
-        Some("has a name that cannot appear in a task's group list".to_owned())
+        Some("gets no checkpoints: its name is empty, contains a comma, or starts or ends with whitespace".to_owned())
     } else {
         flow.groups.refusal(group)
     }
