@@ -149,7 +149,8 @@ fn part(saved: &Saved) -> String {
         without_commit(&saved.setting)
     );
     if saved.turns.iter().any(|turn| turn.is_cold) {
-        part += "† marks rounds in which Kafka's JVMs still compiled, which favours Klamm.\n";
+        part += "† marks results for which Kafka was still warming up (JIT compilation) in most rounds.\n\
+                 Such a result may understate Kafka's performance.\n";
     }
     part
 }
