@@ -82,6 +82,21 @@ class Comparisons(SqlCopyCase):
         self.source.sql("ALTER TABLE t DROP COLUMN n")
         self.settles()
 
+    def test_tables_that_change_while_the_first_snapshot_is_interrupted_are_compared(self):
+        self.source = self.started(Postgres())
+        self.target = self.started(Postgres())
+        self.source.sql(f"""{EVENTS} CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1);
+            CREATE TABLE b (id int PRIMARY KEY, v int NOT NULL); INSERT INTO b VALUES (1, 1);
+            CREATE TABLE z AS SELECT generate_series(1, 40000) id; ALTER TABLE z ADD PRIMARY KEY (id)""")
+        self.configure()
+        until(lambda: "copy-shop.public.z" in self.dev.tool("topic", "list"), pause=0.05)
+
+        self.dev.kill()
+        self.source.sql("""TRUNCATE day1; DROP TABLE a; CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (2);
+            ALTER TABLE b DROP CONSTRAINT b_pkey, ADD PRIMARY KEY (id, v)""")
+        self.dev.start()
+        self.settles()
+
     def test_a_large_value_whose_column_is_renamed_before_it_is_looked_up_arrives(self):
         self.begin(
             Postgres(),

@@ -278,6 +278,16 @@ pub(super) async fn empty_among(connection: &mut Connection, tables: Vec<Name>) 
     empty
 }
 
+impl Table {
+    /// Returns the transactions that have last changed its columns and its primary keys.
+    fn writers(&self) -> Vec<u32> {
+        let of_columns = self.columns.values().map(|column| column.writer);
+        of_columns
+            .chain(self.files.values().map(|file| file.writer))
+            .collect()
+    }
+}
+
 impl Storage {
     /// Notes when each partition was first seen: as `old` says, or else at `read_lsn`.
     fn date_partitions(&mut self, old: &Self, read_lsn: i64) {
@@ -375,6 +385,28 @@ impl Rewrites {
         let count = self.known.column_counts.get(&id);
         let json = serde_json::to_vec(&(table, count, labels)).expect("numbers and texts are JSON");
         twox_hash::XxHash3_64::oneshot(&json) ^ u64::from(id)
+    }
+
+    /// Has a copy compare each table whose catalog entries have changed at all. No change is harmless while the first
+    /// snapshot is unfinished, since the definitions with which it has sent its rows are not stored yet.
+    pub(super) fn doubt_all_changes(
+        &self,
+        capture: &Capture,
+        publication: &Publication,
+        now: &Storage,
+    ) {
+        for ((schema, table), selected) in &publication.tables {
+            let [old, new] = [&self.known, now].map(|storage| storage.tables.get(&selected.id));
+            if old.is_some()
+                && old.map(Table::writers) != new.map(Table::writers)
+                && capture.includes(schema, table).unwrap_or(true)
+            {
+                let reason = "it was altered while the first snapshot was interrupted";
+                let place = jiff::Timestamp::now().to_string();
+                let coverage = &capture.common.coverage;
+                coverage.note_doubt(&format!("{schema}.{table}"), &place, reason);
+            }
+        }
     }
 
     /// Returns the tables whose change is harmless if they are empty: those that may have got other values since the

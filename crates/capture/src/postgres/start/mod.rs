@@ -150,6 +150,11 @@ async fn decide(
         Rewrites::default()
     };
     let storage = steps.storage(&prepared).await?;
+    // `resume` is `None` until the first snapshot is complete.
+    let resume = offset.as_ref().and_then(ResumePoint::from_offset);
+    if resume.is_none() && common.coverage.is_copy() {
+        rewrites.doubt_all_changes(capture, &prepared, &storage);
+    }
     let suspects = rewrites.suspects(capture, &prepared, &storage);
     let empty = steps.empty_among(suspects).await;
     rewrites.check(capture, &prepared, storage, &empty, &rewrites.unseen());
@@ -164,8 +169,7 @@ async fn decide(
     };
     let mut backlog = Backlog::new(stored_backlog.as_ref(), fallback)?;
 
-    // `resume` is `None` until the first snapshot is complete. An empty offset starts a snapshot from its beginning.
-    let resume = offset.as_ref().and_then(ResumePoint::from_offset);
+    // An empty offset starts a snapshot from its beginning.
     let snapshot = match capture.snapshot_mode {
         SnapshotMode::NoData => None,
         _ if resume.is_none() => Some(offset.unwrap_or_default()),
@@ -222,7 +226,13 @@ async fn decide(
     }
     // The gaps must be stored before the offsets that pass them.
     records.splice(..0, common.coverage.take_record());
-    steps.send(records).await?;
+    // A snapshot's rows may reach their topics long before any offset is stored. Without the identity and the catalog's
+    // state, the next start could not see that their tables have changed since.
+    if snapshot.is_some() {
+        steps.store(records).await?;
+    } else {
+        steps.send(records).await?;
+    }
     Ok(Start {
         identity,
         hidden,
