@@ -393,7 +393,7 @@ impl<'i> Installer<'i> {
         {
             create_data_directory(directory)?;
             if let Some(owner) = owner
-                && is_empty(directory)
+                && may_hand_over_to_backup(directory)
             {
                 system::hand_over(directory, owner)?;
             }
@@ -504,8 +504,51 @@ fn is_empty(directory: &Path) -> bool {
     entries.all(|entry| entry.file_name() == "lost+found")
 }
 
+/// A backup's volume outlives its machine, and the service's user may have another id on the next one. A directory
+/// that also holds other files keeps its owner.
+fn may_hand_over_to_backup(directory: &Path) -> bool {
+    let marker = "klamm-backup";
+    let names = [
+        marker,
+        "accepted",
+        "damaged",
+        "data",
+        "lost+found",
+        "manifests",
+        "newest",
+    ];
+    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let has_no_other_files =
+        entries.all(|entry| names.iter().any(|name| entry.file_name() == *name));
+    is_empty(directory) || (directory.join(marker).is_file() && has_no_other_files)
+}
+
 /// Its user must be able to pass through the parents, which root owns.
 fn create_data_directory(path: &Path) -> Result<(), Failure> {
     files::create_directory(path.parent().unwrap_or(path), READABLE_DIRECTORY)?;
     files::create_directory(path, PRIVATE_DIRECTORY)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_machine_takes_over_a_backup_but_no_other_files() {
+        let volume = tempfile::tempdir().unwrap();
+        let path = volume.path();
+        fs::create_dir(path.join("lost+found")).unwrap();
+        assert!(may_hand_over_to_backup(path));
+
+        fs::create_dir(path.join("data")).unwrap();
+        assert!(!may_hand_over_to_backup(path));
+
+        fs::create_dir(path.join("manifests")).unwrap();
+        fs::write(path.join("newest"), "").unwrap();
+        fs::write(path.join("klamm-backup"), "").unwrap();
+        assert!(may_hand_over_to_backup(path));
+
+        fs::write(path.join("payroll.csv"), "").unwrap();
+        assert!(!may_hand_over_to_backup(path));
+    }
 }
