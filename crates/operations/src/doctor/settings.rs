@@ -272,7 +272,7 @@ pub(super) fn judge_brokers(
                 ),
             )
             .because("While a voter is down, no leaders can be elected.")
-            .step("start another controller, and add it as a voter:")
+            .step("start another controller, and run this on its machine to make it a voter:")
             .run("klamm quorum add-voter --config server.properties"),
         );
     }
