@@ -402,7 +402,7 @@ pub(crate) fn resolved_registry_file(path: &Path) -> Result<Option<(Pairs, Secre
     }
     let registry = Service::Registry;
     let settings = file.select(|name| registry.has(name) && name != registry.setting())?;
-    let pairs = settings.into_iter().map(|it| (it.name, it.value));
+    let pairs = settings.into_iter().map(|entry| (entry.name, entry.value));
     Ok(Some((pairs.collect(), file.secrets())))
 }
 

@@ -23,8 +23,8 @@ pub(crate) async fn run(
     let parents = parents(connection, publication).await?;
     notes.extend(listed(parents.iter()).map(|names| {
         format!(
-            "child tables are copied as separate tables, so in the target these parent tables have only their own \
-             rows: {names}"
+            "the target has no table inheritance, so child tables are copied as separate tables, and these parent \
+             tables have only their own rows: {names}"
         )
     }));
     notes.extend(
