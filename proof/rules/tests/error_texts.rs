@@ -33,6 +33,14 @@ const READERS: &[(&str, &str)] = &[
         "the reasons of Elasticsearch and OpenSearch",
     ),
     (
+        "crates/connectors/src/sql/capacity.rs",
+        "the prefix of an SQL literal, which is no error",
+    ),
+    (
+        "crates/connectors/src/sql/database.rs",
+        "MySQL has one code for all overflows, and only its text quotes the upsert's guard",
+    ),
+    (
         "crates/connectors/src/sql/table.rs",
         "the name of a column's type, which is no error",
     ),

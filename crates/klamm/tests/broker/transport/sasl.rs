@@ -118,7 +118,7 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
         ),
         (
             "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:keys",
-            "expected.issuer: set it",
+            "expected.issuer: must be set",
         ),
         (
             "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=OAuthBearerLoginModule required keysOfPlugin=a;",
