@@ -57,7 +57,7 @@ pub enum Error {
         joined(.0.iter().map(ToString::to_string), ", "))]
     MovedElsewhere(Vec<TopicPartition>),
     /// A broker has stopped copying replicas to another log directory.
-    #[error("{count} replica{} of broker {broker} did not move; see the broker's log",
+    #[error("{count} replica{} of broker {broker} did not move to the new log directory; see the broker's log",
         if *.count == 1 { "" } else { "s" })]
     #[non_exhaustive]
     NotMoved {
@@ -71,13 +71,15 @@ pub enum Error {
     BalancesItself,
     /// The caller has stopped the balancing. The moves under way were taken back, and the throttles
     /// were removed.
-    #[error("stopped: the moves in progress were cancelled, and the throttles were removed")]
+    #[error(
+        "balancing was stopped: the moves in progress were cancelled, and the throttles were removed"
+    )]
     BalanceStopped,
     /// The rest of a plan was not carried out, for this reason.
-    #[error("the plan is out of date: {0}")]
+    #[error("the balancing plan is out of date: {0}")]
     BalanceOutdated(&'static str),
     /// This many steps made no progress, and were taken back.
-    #[error("{0} moves made no progress for ten minutes, and were cancelled")]
+    #[error("{0} replica moves made no progress for ten minutes, and were cancelled")]
     BalanceStalled(usize),
     /// A transactional id has no open transaction.
     #[error("{transactional_id} has no transaction to abort: its state is {state}")]

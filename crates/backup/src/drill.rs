@@ -42,14 +42,14 @@ pub struct DrillOutcome {
 #[derive(Debug, thiserror::Error)]
 pub enum DrillError {
     /// The location holds tiered storage.
-    #[error("this location holds tiered storage, but a drill needs a backup")]
+    #[error("this location holds tiered storage, but a restore drill needs a backup")]
     Tier,
     /// A restore would be refused for these reasons.
     #[error("a restore would be refused: {}", .0.join("; "))]
     Obstacles(Vec<String>),
     /// The node's volume is too small for the topics. The number is their size in bytes.
     #[error(
-        "the topics need {0} bytes, but the drill's temporary volume does not have that much space to spare"
+        "the topics need {0} bytes, but the restore drill's temporary volume does not have that much space to spare"
     )]
     NoRoom(u64),
     /// The restore failed.

@@ -44,7 +44,7 @@ impl Key {
             .decode(text.trim())
             .ok()
             .and_then(|bytes| bytes.try_into().ok());
-        let advice = "a key is 32 random bytes in Base64; `openssl rand -base64 32` generates one";
+        let advice = "the encryption key must be 32 random bytes in Base64; `openssl rand -base64 32` generates one";
         bytes
             .map(Self)
             .ok_or_else(|| Error::Refused(advice.to_owned()))

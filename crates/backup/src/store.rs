@@ -200,7 +200,10 @@ impl Store {
         let short = |size| {
             Error::damaged(
                 key,
-                format!("has only {size} of at least {} bytes", range.end),
+                format!(
+                    "has only {size} bytes, but should have at least {}",
+                    range.end
+                ),
             )
         };
 
@@ -402,7 +405,8 @@ impl Store {
         match hint.filter(|hint| Some(hint) > numbers.last()) {
             Some(lost) => Err(Error::damaged(
                 &format::manifest_key(lost),
-                "is missing; --point restores an earlier point, and `klamm backup --anew` continues without it",
+                "is missing; use --point to restore an earlier restore point, or `klamm backup --anew` to continue the \
+                 backup without it",
             )),
             None => Ok(numbers),
         }

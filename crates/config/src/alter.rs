@@ -410,7 +410,7 @@ fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
         let max = old.max(1) * 2;
         require(new >= min && new <= max, || {
             format!(
-                "{name} can change by no more than a factor of two at a time: from {min} to {max}"
+                "{name} can change by no more than a factor of two at a time: the new value must be from {min} to {max}"
             )
         })?;
     }

@@ -277,7 +277,7 @@ impl Draft {
             .map_err(|error: klamm_text::endpoint::AddressError| failed(error.to_string()))?;
         if listen.is_some() && self.entries.contains_key("listeners") {
             return Err(failed(
-                "listeners is set as well; use one of them".to_owned(),
+                "the setting listeners is set as well; use either it or --listen".to_owned(),
             ));
         }
 

@@ -354,7 +354,8 @@ impl NodeConfig {
         require(
             raw.controller_listener_names.iter().flatten().count() > 0,
             || {
-                "controller.listener.names must name the listener of the controllers, also on a broker".to_owned()
+                "controller.listener.names must name the listener of the controllers, even on a node that is only a \
+                 broker".to_owned()
             },
         )?;
         require(self.controller_listeners.is_empty(), || {

@@ -45,7 +45,8 @@ pub fn node(layers: &Layers) -> Result<NodeConfig, Conflict> {
         stored.controller_protocol == file.controller_protocol,
         || {
             format!(
-                "listener.security.protocol.map must keep the controllers' protocol, {}",
+                "listener.security.protocol.map cannot change the controller listener's security protocol at run time; \
+                 it must remain {}",
                 file.controller_protocol.name()
             )
         },

@@ -85,7 +85,7 @@ impl Setting {
         let value = self.parse(text)?;
         match (self.run_time_min, &value) {
             (Some(min), Value::Integer(number)) if *number < min => {
-                let reason = format!("must be at least {min} while the broker runs");
+                let reason = format!("must be at least {min} when it is set dynamically");
                 Err(InvalidValue::new(self.name, text.trim(), reason))
             }
             _ => Ok(value),

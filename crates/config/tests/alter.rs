@@ -160,7 +160,7 @@ fn a_refusal_says_what_to_do() {
             "",
             "num.io.threads",
             "17",
-            "num.io.threads can change by no more than a factor of two at a time: from 4 to 16",
+            "num.io.threads can change by no more than a factor of two at a time: the new value must be from 4 to 16",
         ),
         (
             "BROKER",
@@ -174,14 +174,14 @@ fn a_refusal_says_what_to_do() {
             "",
             "max.connections",
             "0",
-            "Invalid value 0 for configuration max.connections: must be at least 1 while the broker runs",
+            "Invalid value 0 for configuration max.connections: must be at least 1 when it is set dynamically",
         ),
         (
             "BROKER",
             "1",
             "listener.name.plaintext.max.connections",
             "0",
-            "Invalid value 0 for configuration max.connections: must be at least 1 while the broker runs",
+            "Invalid value 0 for configuration max.connections: must be at least 1 when it is set dynamically",
         ),
         (
             "BROKER",
@@ -189,14 +189,14 @@ fn a_refusal_says_what_to_do() {
             "max.connection.creation.rate",
             "0",
             "Invalid value 0 for configuration max.connection.creation.rate: \
-             must be at least 1 while the broker runs",
+             must be at least 1 when it is set dynamically",
         ),
         (
             "BROKER",
             "",
             "log.cleaner.threads",
             "0",
-            "Invalid value 0 for configuration log.cleaner.threads: must be at least 1 while the broker runs",
+            "Invalid value 0 for configuration log.cleaner.threads: must be at least 1 when it is set dynamically",
         ),
         (
             "BROKER",

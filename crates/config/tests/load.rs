@@ -188,7 +188,8 @@ fn what_has_no_effect_is_told() {
         [
             ":7: num.partitions is set again later, which overrides this value",
             ":3: client.quota.callback.class has no effect: Klamm loads no Java classes",
-            ":6: listener.name.a.num.partitions has no effect: set it for the node, without a listener's name",
+            ":6: listener.name.a.num.partitions has no effect: set it for the node, without a \
+             listener.name.<listener> prefix",
             ":1: num.io.threads has no effect: it does not apply to Klamm",
             ":5: zookeeper.session.timeout.ms no longer exists since Kafka 4.0 and has no effect",
         ]
@@ -305,7 +306,7 @@ fn flags_that_are_wrong_are_told() {
         (
             Some("listeners=A://:1"),
             Some("h:1"),
-            "--listen h:1: listeners is set as well; use one of them",
+            "--listen h:1: the setting listeners is set as well; use either it or --listen",
         ),
         (
             Some("process.roles=broker"),
@@ -497,7 +498,7 @@ fn what_does_not_go_together_is_refused() {
     );
     assert_eq!(
         refused("process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@c:1"),
-        "controller.listener.names must name the listener of the controllers, also on a broker"
+        "controller.listener.names must name the listener of the controllers, even on a node that is only a broker"
     );
 }
 

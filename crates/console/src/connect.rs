@@ -196,7 +196,7 @@ impl Connect {
             .any(|segment| matches!(*segment, "" | "." | ".."))
         {
             return Err(Problem::invalid(
-                "Connect's REST API cannot represent this name in a URL.",
+                "This name cannot be used in a URL of Connect's REST API, because it is empty, “.” or “..”.",
             ));
         }
 

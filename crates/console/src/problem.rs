@@ -204,9 +204,9 @@ impl From<klamm_operations::Error> for Problem {
                 let (item, refusal) = &items[0];
                 Self::refused(refusal.code, format!("{item}: {refusal}"))
             }
-            Error::NothingToShift(_) => {
-                Self::invalid(format!("{error}. Leave it out, or choose another target."))
-            }
+            Error::NothingToShift(_) => Self::invalid(format!(
+                "{error}. Leave that partition out, or choose another way to reset the offsets."
+            )),
             _ => Self::invalid(error),
         }
     }

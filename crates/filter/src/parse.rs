@@ -85,7 +85,7 @@ impl<'t> Parser<'t> {
     fn one(&mut self, depth: usize) -> Result<Condition> {
         if depth > FILTER_DEPTH_MAX {
             return Err(self.error(format!(
-                "the filter is nested more than {FILTER_DEPTH_MAX} deep"
+                "the filter is nested more than {FILTER_DEPTH_MAX} levels deep"
             )));
         }
 
@@ -247,7 +247,9 @@ impl<'t> Parser<'t> {
 
     fn name(&mut self) -> Result<String> {
         let Token::Name(name) = self.peek().clone() else {
-            return Err(self.expected("the name of a field (an unusual one in backticks)"));
+            return Err(
+                self.expected("the name of a field (in backticks if it has special characters)")
+            );
         };
         self.next += 1;
         Ok(name)

@@ -31,7 +31,7 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(Token<'_>, &str)>, Error> {
         return Err(Error::at(
             text,
             text,
-            format!("the text has more than {FILTER_BYTES_MAX} bytes"),
+            format!("the filter has more than {FILTER_BYTES_MAX} bytes"),
         ));
     }
 

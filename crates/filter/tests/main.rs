@@ -141,7 +141,7 @@ fn mistakes_are_named_with_their_place() {
             "11: the regular expression cannot be used",
         ),
         (&"(".repeat(4000), "34: the filter is nested"),
-        (&"a".repeat(5000), "1: the text has more than"),
+        (&"a".repeat(5000), "1: the filter has more than"),
     ] {
         let error = parse(text).unwrap_err().to_string();
         assert!(

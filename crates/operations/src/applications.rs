@@ -48,7 +48,8 @@ pub enum ResetError {
     #[error(transparent)]
     Cluster(#[from] Error),
     /// The application's group still has this many members.
-    #[error("the application still has {0} thread{plural}", plural = if *.0 == 1 { "" } else { "s" })]
+    #[error("the streams application cannot be reset while it still has {0} running \
+        thread{plural}", plural = if *.0 == 1 { "" } else { "s" })]
     Running(usize),
     /// The consumer that converts the group has failed.
     #[error("group {group}: {source}")]
@@ -131,8 +132,9 @@ impl StoppedApplication {
             // by its only input, the inbox topic with the application's name.
             if self.changelogs_are_of(&Inbox::named(&self.name)) {
                 return Err(Error::Obstacles(vec![format!(
-                    "{} is a scheduler, whose changelogs hold the pending records; a reset would lose them and \
-                     redeliver others. Use `klamm schedule create` to repair its topics",
+                    "{} is a scheduler of delayed records, whose changelogs hold the pending records; a reset would \
+                     lose them, and deliver other records a second time. Use `klamm schedule create` to repair its \
+                     topics",
                     self.name
                 )]));
             }

@@ -144,7 +144,10 @@ impl Provider {
     fn variable_of_environment(&self, variable: &Variable<'_>) -> Result<String, String> {
         let Variable { path, key, .. } = variable;
         if !path.is_empty() {
-            return Err("an environment variable has no path: write ${provider:NAME}".to_owned());
+            return Err(
+                "a reference to an environment variable must not have a path: write ${provider:NAME}"
+                    .to_owned(),
+            );
         }
 
         if let Some(pattern) = &self.pattern {
@@ -184,7 +187,7 @@ impl Provider {
         let path = self.allowed_path(variable.path)?.join(variable.key);
         if variable.key.contains('/') || !path.is_file() {
             return Err(format!(
-                "{} is not a file in that directory",
+                "{} is not a file directly inside the directory that the config provider variable specifies",
                 path.display()
             ));
         }
@@ -330,12 +333,12 @@ mod tests {
             ("${vault:X}", "config.providers.vault.class is ''"),
             ("${env:CARGO_NO_SUCH}", "CARGO_NO_SUCH is not set"),
             ("${env:PATH}", "does not allow PATH"),
-            ("${env:a:b}", "no path"),
+            ("${env:a:b}", "must not have a path"),
             ("${file:x}", "needs a path"),
             ("${file:/etc/passwd:x}", "does not include /etc/passwd"),
             (
                 "${directory:/etc:../etc/passwd}",
-                "not a file in that directory",
+                "not a file directly inside the directory",
             ),
         ];
         for (value, part) in table {

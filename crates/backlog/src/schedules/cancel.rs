@@ -85,7 +85,9 @@ pub fn cancel<'a>(
         };
 
         let not_written = |reason: String| {
-            Error::Obstacles(vec![format!("the cancellation was not written: {reason}")])
+            Error::Obstacles(vec![format!(
+                "the delayed record's cancellation was not written to the scheduler's inbox topic: {reason}"
+            )])
         };
         let mut deliveries = Vec::new();
         for partition in partitions {

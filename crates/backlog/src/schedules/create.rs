@@ -179,7 +179,8 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         // second request, so that Apache Kafka still takes the others.
         if let Err(error) = set(admin, ConfigResource::group(inbox.name()), &GROUP_SETTINGS).await {
             maker.done.push(format!(
-                "a second scheduler will not keep a standby, because the group settings were rejected: {error}"
+                "a second scheduler will not keep a standby replica of the delayed records, because the group settings \
+                 were rejected: {error}"
             ));
         } else if set(
             admin,
@@ -190,7 +191,8 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         .is_err()
         {
             maker.done.push(format!(
-                "the brokers do not support {}, so a standby takes over only after the group's session timeout",
+                "the brokers do not support {}, so a standby scheduler takes over only after the group's session \
+                 timeout",
                 QUICK_FAIL_OVER.0
             ));
         }
@@ -220,8 +222,8 @@ async fn announce_growth(admin: &Admin, inbox: &Inbox, before: i32) -> Option<St
     let is_empty = ends.is_ok_and(|ends| ends.values().all(|end| *end == 0));
     (!is_empty && !stored.contains_key(&(before - 1))).then(|| {
         format!(
-            "no scheduler has read {} while it had {before} partitions, so a new record may fail to replace a pending \
-             record with the same key; cancel the pending record first",
+            "inbox topic {} is growing from {before} partitions, but no scheduler has read it at that size, so a new \
+             delayed record may fail to replace a pending record with the same key; cancel the pending record first",
             inbox.name()
         )
     })
@@ -366,8 +368,8 @@ async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Resu
         .any(|offset| *offset > 0)
     {
         return obstacle(format!(
-            "a scheduler has read {name}, but {pending} is missing, along with the pending records; restore it from \
-             a backup, or accept their loss with --accept-loss"
+            "a scheduler has already consumed {name}, but its changelog topic {pending} is missing, along with the \
+             pending records; restore it from a backup, or accept their loss with --accept-loss"
         ));
     }
     if !has_scheduled_records(admin, existing).await? {

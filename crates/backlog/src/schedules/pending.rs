@@ -45,7 +45,7 @@ impl FromStr for Position {
         };
         text.split_once('-')
             .and_then(read)
-            .ok_or("a pending record is identified by three numbers, such as 0-1790000000000-17")
+            .ok_or("expected the id of a delayed record, which consists of three numbers, such as 0-1790000000000-17")
     }
 }
 
@@ -149,7 +149,7 @@ pub fn pending<'a>(
 
             let too_large = || {
                 Error::Obstacles(vec![format!(
-                    "{} is too large to be listed here",
+                    "the pending delayed records cannot be listed here, because topic {} is too large",
                     topic.name
                 )])
             };

@@ -258,7 +258,7 @@ impl Manifest {
     pub(crate) fn torn_transactions(&self) -> Option<String> {
         let ids = self.committing.join(", ");
         (!ids.is_empty()).then(|| {
-            format!("the last transaction of {ids} may be committed in only some partitions")
+            format!("in this restore point, the last transaction of {ids} may be committed in only some partitions")
         })
     }
 

@@ -70,7 +70,9 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Error> {
         encoder.finish()
     };
     encode().map_err(|error| {
-        Error::Refused(format!("a manifest or catalog cannot be encoded: {error}"))
+        Error::Refused(format!(
+            "the backup's metadata (a manifest or catalog) cannot be encoded: {error}"
+        ))
     })
 }
 

@@ -106,7 +106,7 @@ impl Group {
         };
         (count > 0).then(|| {
             format!("share group {name} will receive up to {count} acknowledged records again, because {cause} only \
-                start offsets")
+                start offsets, not the state of individual records")
         })
     }
 }

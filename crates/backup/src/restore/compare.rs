@@ -116,7 +116,7 @@ impl Restore {
                     };
                     if stored.get(&partition) != Some(wanted) {
                         differences.push(format!(
-                            "group {name} is not at offset {wanted} of {partition}"
+                            "group {name} differs from the backup: its committed offset for {partition} is not {wanted}"
                         ));
                     }
                 }
@@ -137,11 +137,12 @@ impl Restore {
             match stored.get(&partition).map(PartitionState::carried) {
                 Some(found) if found == wanted => {}
                 Some(found) => differences.push(format!(
-                    "share group {name} has a different state in {partition}, and would receive {} acknowledged \
-                     records again",
+                    "share group {name} has a different state in {partition} than in the backup, and would receive {} \
+                     acknowledged records again",
                     wanted.count_repeated_by(&found)
                 )),
-                None => differences.push(format!("share group {name} has no state in {partition}")),
+                None => differences.push(format!("share group {name} has no state in {partition}, although the backup \
+                    has one")),
             }
         }
         Ok(differences)

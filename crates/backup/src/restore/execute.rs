@@ -267,7 +267,9 @@ impl Restore {
             let offsets: BTreeMap<_, _> = offsets.collect();
             let commit = async || {
                 let outcomes = self.admin.alter_group_offsets(name, &offsets).await?;
-                let what = format!("the offsets of group {name}, which must have no members, for");
+                let what = format!(
+                    "to restore the offsets of group {name} (the group must have no members) for"
+                );
                 Ok(all(&what, outcomes)?)
             };
             if !offsets.is_empty() {
@@ -393,7 +395,7 @@ fn set(name: &str, value: &str) -> AlterConfig {
 
 fn not_shown(topic: &str) -> Error {
     Error::not_ready(format!(
-        "topic {topic}, which this restore created, is not visible in the cluster as expected"
+        "topic {topic}, which this restore created, does not yet appear in the cluster's metadata as expected"
     ))
 }
 

@@ -353,8 +353,8 @@ impl Restore {
                 target.step = Step::Continue;
             }
             None if exists && name == SCHEMAS_TOPIC => self.plan.obstacles.push(format!(
-                "topic {name} exists, and is never overwritten; add --exclude {name} to skip it and only compare the \
-                 schema ids"
+                "topic {name} exists, and is never overwritten; add --exclude {name} to skip it and only check that \
+                 the backup's schema ids match this cluster's"
             )),
             None if exists => self.plan.obstacles.push(format!(
                 "topic {name} exists, and is never overwritten; delete it, or add --exclude {source} or --topic {source}=NEW"
@@ -514,7 +514,7 @@ impl Restore {
                 };
                 if klamm_exact::lacks_exact_mirrors(&refusal) {
                     return Err(Error::Refused(
-                        "this cluster cannot write records at their original offsets; restore into Klamm"
+                        "this cluster cannot write records at their original offsets; restore into Klamm instead"
                             .to_owned(),
                     ));
                 }

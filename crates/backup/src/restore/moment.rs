@@ -158,7 +158,7 @@ impl Plan {
                 self.warnings.push(risk);
             } else {
                 self.obstacles.push(format!(
-                    "{risk}; restore it with --point, or add --allow-data-loss"
+                    "{risk}; select that restore point with --point, or add --allow-data-loss"
                 ));
             }
         }

@@ -100,7 +100,8 @@ impl Source {
             (None, Some(after)) => (
                 Self::of_point(after, /* is_past */ false),
                 Some(
-                    "has only the topics, records and group offsets that the cluster still had at",
+                    "has no restore point before the requested time, so it has only the topics, records and group \
+                     offsets that the cluster still had at",
                 ),
             ),
             // The backup has no restore point, and `newest` fails with the reason.
@@ -212,8 +213,8 @@ impl Source {
             let taken = format_time(self.manifest.taken_ms);
             let names = crate::cluster::abridged(ending).join(", ");
             self.warnings.push(format!(
-                "the next restore point has no continuation of these partitions, so they are restored only up to \
-                 {taken}: {names}"
+                "the next restore point does not continue the logs of these partitions without a gap, so they are \
+                 restored only up to {taken}: {names}"
             ));
         }
         self

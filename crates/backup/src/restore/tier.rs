@@ -106,7 +106,8 @@ pub(super) async fn read(
             }
             if is_ambiguous {
                 source.warnings.push(format!(
-                    "{name} includes its topic id, because several topics had the same name"
+                    "the topic name {name} includes its topic id, because several topics in tiered storage had the \
+                     same name"
                 ));
             }
 

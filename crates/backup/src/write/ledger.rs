@@ -100,7 +100,7 @@ impl Ledger {
         if newest < self.last.number {
             let key = format::manifest_key(self.last.number);
             return Err(Error::Store(format!(
-                "{} no longer has {key}; is it still mounted?",
+                "the backup location {} no longer has {key}; is it still mounted?",
                 self.store.location
             )));
         }
@@ -191,7 +191,7 @@ impl Ledger {
                 .await?;
             self.check_own(&winner)?;
             return Err(Error::Store(format!(
-                "an earlier attempt that seemed to have failed has already written {key}"
+                "{key} already exists in the backup: it was written by an earlier attempt that seemed to have failed"
             )));
         }
 

@@ -190,7 +190,7 @@ impl Manifest {
         } else if -lead_ms > CLOCK_LEAD_MS_MAX {
             return wrong(
                 -lead_ms,
-                "behind the controller's, and behind the last restore point",
+                "behind the controller's clock, and earlier than the time of the last restore point",
             );
         }
 

@@ -29,8 +29,9 @@ pub(super) fn problems(store: &Store, last: &Manifest) -> Vec<String> {
     let mut problems = cluster::abridged(lacks);
     if is_torn {
         problems.push(
-            "a transactionally consistent restore point needs Describe on all transactional ids, and under load also \
-             Klamm 0.2.0 or later and Alter on the cluster; --allow-torn-transactions drops this requirement"
+            "a transactionally consistent restore point needs Describe on all transactional ids. On a cluster that is \
+             busy with transactions, it also needs Klamm 0.2.0 or later and Alter on the cluster; \
+             --allow-torn-transactions drops this requirement"
                 .to_owned(),
         );
     }

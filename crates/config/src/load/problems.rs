@@ -84,7 +84,7 @@ impl fmt::Display for Note {
         f.write_str(match self {
             Self::JavaClass => "has no effect: Klamm loads no Java classes",
             Self::NotForListeners => {
-                "has no effect: set it for the node, without a listener's name"
+                "has no effect: set it for the node, without a listener.name.<listener> prefix"
             }
             Self::Moot => "has no effect: it does not apply to Klamm",
             Self::OfPlugin => "is for a plugin and has no effect",
@@ -95,7 +95,8 @@ impl fmt::Display for Note {
                 return write!(f, "{}{}", Self::Unknown, did_you_mean(Some(nearest)));
             }
             Self::NoSuchListener => {
-                "has no effect unless its listener is added at run time: this node has no such listener in its file"
+                "has no effect unless its listener is added at run time: this node has no such listener in its \
+                 configuration file"
             }
             Self::ListenerInCapitals => {
                 "has no effect: write the listener's name in lower case here"

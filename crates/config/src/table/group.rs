@@ -23,7 +23,8 @@ settings! { pub(super) GROUP:
     int "share.partition.max.record.locks" = "2000", at_least(100), per_resource, done, broker("group.share.partition.max.record.locks"):
         "Maximum number of in-flight records per partition for the group.";
     string "share.auto.offset.reset" = "latest", offset_reset, per_resource, done:
-        "Where a share group begins: `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration ago.";
+        "Initial start offset of a share group: `latest`, `earliest`, or `by_duration:` followed by an ISO 8601 \
+         duration, such as `by_duration:PT1H` for one hour ago.";
     string "share.isolation.level" = "read_uncommitted", one_of("read_committed", "read_uncommitted"), per_resource, done:
         "Whether a share group sees records of open transactions.";
     boolean "share.renew.acknowledge.enable" = "true", any, per_resource, done:
@@ -49,11 +50,14 @@ settings! { pub(super) GROUP:
     int "streams.task.offset.interval.ms" = "60000", at_least(1), per_resource, done, broker("group.streams.task.offset.interval.ms"), internal():
         "How often clients report the offsets of their tasks.";
     int "streams.num.warmup.replicas" = "2", at_least(0), per_resource, moot, broker("group.streams.num.warmup.replicas"), internal():
-        "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
+        "Kafka's limit on a streams group's warm-up replicas. Klamm ignores it: it assigns one warm-up replica for \
+         each task that moves, and only to clients of its `klamm-streams` library.";
     list "streams.rack.aware.assignment.tags" = "", any, per_resource, done, broker("group.streams.rack.aware.assignment.tags"):
-        "Client tags that members are warned about if they lack them. The assignor does not use them.";
+        "Client tags for rack-aware task assignment. Klamm only warns members that lack these tags; its assignor does \
+         not use them.";
     long "streams.acceptable.recovery.lag" = "10000", at_least(0), per_resource, done, broker("group.streams.acceptable.recovery.lag"), internal():
-        "Lag in records up to which a client may take over a stateful task.";
+        "Maximum changelog lag, in records, at which a streams client counts as caught up and may take over a stateful \
+         task.";
     string "streams.assignor.name" = null, any, per_resource, done, broker("group.streams.assignors"):
         "Task assignor of the group, one of `group.streams.assignors`.";
     string "errors.deadletterqueue.topic.name" = "", any, per_resource, done:
@@ -73,7 +77,8 @@ settings! { pub(super) GROUP:
         "Randomly shortens each redelivery backoff by up to this percentage, so that records that failed together are \
          not redelivered together.";
     int "klamm.streams.session.timeout.ms" = "0", at_least(0), per_resource, done, when_set():
-        "Overrides `streams.session.timeout.ms` without the broker's bounds, for a quick fail-over. The effective minimum is 1 s; 0 disables it.";
+        "Overrides `streams.session.timeout.ms` and ignores the broker's minimum and maximum for it, which allows a \
+         faster failover. The effective minimum is 1 s; 0 disables it.";
 }
 
 settings! { pub(super) CLIENT_METRICS:

@@ -24,7 +24,7 @@ settings! { pub(super) CLASSIC_GROUPS:
     int "offsets.topic.compression.codec" = "0", any, read_only, done:
         "Compresses the group coordinator's batches of 1 KiB or more, so that a large group fits into `message.max.bytes`. 0 is none, 1 gzip, 2 Snappy, 3 LZ4 and 4 Zstandard.";
     int "group.coordinator.cached.buffer.max.bytes" = "1048588", at_least(524_288), cluster_wide, moot:
-        "Largest write buffer that the coordinator keeps for its next write.";
+        "Maximum size of the write buffer that Kafka's group coordinator caches for reuse.";
     int "offset.metadata.max.bytes" = "4096", any, read_only, done:
         "Maximum size of the metadata string in an offset commit.";
     int "offsets.retention.minutes" = "10080", at_least(1), read_only, done:
@@ -70,5 +70,6 @@ settings! { pub(super) CONSUMER_GROUPS:
         "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
          coordinator.";
     int "group.consumer.regex.refresh.interval.ms" = "600000", at_least(10_000), read_only, done, internal():
-        "How often topics are matched again with the regular expressions of consumer groups.";
+        "How often the regular expression subscriptions of consumer groups are re-evaluated against the existing \
+         topics.";
 }

@@ -6,7 +6,8 @@ settings! { pub(super) QUORUM:
     int "broker.id" = "-1", any, read_only, done:
         "Old name of `node.id`; when both are set they must agree.";
     string "broker.rack" = null, any, read_only, done:
-        "Rack or zone of this broker; replicas are spread over racks, and consumers may read from their own.";
+        "Rack or zone of this broker; replicas are spread over racks, and consumers may fetch from a replica in their \
+         own rack.";
     boolean "controlled.shutdown.enable" = "true", any, read_only, done:
         "Move leadership away before a broker stops.";
     boolean "unstable.api.versions.enable" = "false", any, read_only, done, internal():
@@ -36,7 +37,8 @@ settings! { pub(super) QUORUM:
     list "controller.quorum.voters" = "", voters, read_only, done:
         "The fixed set of controllers, as `id@host:port,…`.";
     list "controller.quorum.bootstrap.servers" = "", servers, read_only, done:
-        "Where to find the controller quorum, as `host:port,…`; for quorums whose members are kept in the metadata log.";
+        "Where to find the controller quorum, as `host:port,…`; used for a dynamic quorum, in place of \
+         `controller.quorum.voters`.";
     int "controller.quorum.election.timeout.ms" = "1000", at_least(0), read_only, done:
         "A controller that has neither won nor lost an election after this long starts another one.";
     int "controller.quorum.fetch.timeout.ms" = "2000", at_least(0), read_only, done:
@@ -73,7 +75,7 @@ settings! { pub(super) QUORUM:
     int "metadata.max.idle.interval.ms" = "500", at_least(0), read_only, done:
         "An idle controller writes a no-op record this often, unless it is the only node; 0 turns that off.";
     int "internal.metadata.log.segment.bytes" = null, any, read_only, done, internal():
-        "Segment size of the metadata log below its usual minimum, for tests.";
+        "For tests only: a segment size for the metadata log that may be below the usual minimum.";
     int "internal.metadata.max.batch.size.in.bytes" = "8388608", any, read_only, moot, internal():
         "Largest batch in the metadata log, for Kafka's own tests.";
     long "internal.metadata.delete.delay.millis" = "60000", any, read_only, moot, internal():

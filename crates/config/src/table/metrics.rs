@@ -21,6 +21,7 @@ settings! { pub(super) METRICS:
 
 settings! { pub(super) OTHER:
     list "config.providers" = "", any, cluster_wide, done:
-        "Names of providers that fill in values of other settings, as `${env:NAME}`; \
-         `config.providers.<name>.class` says what each is: Kafka's own for the environment, files and directories.";
+        "Names of the config providers that resolve variables such as `${env:NAME}` in other settings. \
+         `config.providers.<name>.class` must be one of Kafka's built-in providers for environment variables, files or \
+         directories.";
 }

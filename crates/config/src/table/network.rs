@@ -6,7 +6,7 @@ settings! { pub(super) NETWORK:
     int "message.max.bytes" = "1048588", at_least(0), cluster_wide, done:
         "Largest record batch accepted, after compression; a topic overrides it with `max.message.bytes`.";
     int "max.decompressed.message.bytes" = "2147483639", between(1, 2_147_483_639), cluster_wide, done:
-        "Largest size of one record once decompressed, wherever the broker decompresses.";
+        "Maximum decompressed size of one record; it is checked whenever the broker has to decompress a batch.";
     int "num.io.threads" = "8", at_least(1), cluster_wide, moot:
         "Kafka's request handler threads; Klamm handles a request on the thread that read it (`klamm.worker.threads`).";
     int "num.replica.alter.log.dirs.threads" = null, any, read_only, moot:
@@ -20,7 +20,8 @@ settings! { pub(super) NETWORK:
     long "socket.connection.setup.timeout.max.ms" = "30000", any, read_only, done:
         "Maximum timeout for establishing a connection; after each failure, the timeout doubles up to this value.";
     list "early.start.listeners" = null, any, read_only, moot:
-        "Listeners that an authorizer plugin needs to start; Klamm's ACLs are in the metadata.";
+        "Listeners that Kafka starts before its authorizer is ready; Klamm does not need this, because its ACLs are in \
+         the metadata log.";
     int "max.incremental.fetch.session.cache.slots" = "1000", at_least(0), read_only, done:
         "Maximum number of cached fetch sessions; a client without a session lists all its partitions in every fetch \
          request.";
@@ -35,7 +36,8 @@ settings! { pub(super) NETWORK:
     string "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", any, per_broker, done:
         "Security protocol of each listener name, as `NAME:PROTOCOL,…`.";
     int "socket.send.buffer.bytes" = "102400", any, read_only, done:
-        "Send buffer of a socket, except a follower's. If it is -1 or not set, the system sizes the buffer.";
+        "Socket send buffer size (SO_SNDBUF), except for the connections of followers. If it is -1 or not set, the \
+         system sizes the buffer.";
     int "socket.receive.buffer.bytes" = "102400", any, read_only, done:
         "Receive buffer of a socket. If it is -1 or not set, the system sizes the buffer.";
     int "socket.request.max.bytes" = "104857600", at_least(1), read_only, done:
@@ -57,7 +59,8 @@ settings! { pub(super) NETWORK:
     int "queued.max.requests" = "500", at_least(1), read_only, moot:
         "Kafka's queue between network and handler threads; Klamm has none. `queued.max.request.bytes` limits request memory.";
     long "queued.max.request.bytes" = "-1", any, read_only, done:
-        "Maximum bytes of large requests being read at a time; if unset, an eighth of the cgroup's memory limit. Set -1 for no limit.";
+        "Maximum total memory for large requests that are being read at the same time; if unset, an eighth of the \
+         cgroup's memory limit. Set -1 for no limit.";
     int "num.network.threads" = "3", at_least(1), cluster_wide, moot:
         "Kafka's network threads; Klamm runs `klamm.worker.threads`.";
 }

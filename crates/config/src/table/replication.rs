@@ -10,11 +10,12 @@ settings! { pub(super) REPLICATION:
     int "replica.socket.timeout.ms" = "30000", any, read_only, done:
         "Socket timeout of a follower's fetches.";
     int "replica.socket.receive.buffer.bytes" = "65536", any, read_only, moot:
-        "A follower's receive buffer. The kernel adapts it to the link; for a high-latency link, raise the maximum in `net.ipv4.tcp_rmem`.";
+        "Socket receive buffer of Kafka's replica fetchers. In Klamm, the kernel sizes it automatically; for a \
+         high-latency link, raise the maximum in `net.ipv4.tcp_rmem`.";
     int "replica.fetch.max.bytes" = "1048576", at_least(0), read_only, done:
         "Maximum bytes of a partition in one fetch of a follower; one batch is sent even when it is larger.";
     int "replica.fetch.wait.max.ms" = "500", any, read_only, done:
-        "Longest wait of a follower's fetch; less than `replica.lag.time.max.ms`.";
+        "Maximum time that a follower's fetch request waits for data; keep it below `replica.lag.time.max.ms`.";
     int "replica.fetch.backoff.ms" = "1000", at_least(0), read_only, done:
         "How long a follower waits before it retries a failed fetch.";
     int "replica.fetch.min.bytes" = "1", any, read_only, done:

@@ -18,7 +18,7 @@ settings! { pub(super) SHARE_GROUPS:
     int "group.share.max.size" = "200", between(1, 1000), read_only, done:
         "Maximum number of members of a share group.";
     list "group.share.assignors" = "simple", not_empty, read_only, java:
-        "Share groups use `simple`, Kafka's only assignor.";
+        "Assignors for share groups. Klamm always uses `simple`, the only one built into Kafka.";
     int "group.share.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
         "Minimum interval between two assignment computations for a share group.";
     int "group.share.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
@@ -85,5 +85,5 @@ settings! { pub(super) SHARE_GROUPS:
     int "share.coordinator.cold.partition.snapshot.interval.ms" = "300000", at_least(1), read_only, done, internal():
         "How often to check whether idle share partitions need a snapshot.";
     int "share.coordinator.cached.buffer.max.bytes" = "1048588", at_least(524_288), cluster_wide, moot:
-        "Largest write buffer that the share coordinator keeps for its next write.";
+        "Maximum size of the write buffer that Kafka's share coordinator caches for reuse.";
 }

@@ -30,7 +30,7 @@ settings! { pub(super) STREAMS_GROUPS:
     int "group.streams.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
         "Maximum `streams.assignment.interval.ms` of a group.";
     list "group.streams.assignors" = "sticky", not_empty, read_only, java:
-        "Streams groups use `sticky`, Kafka's only assignor.";
+        "Task assignors for streams groups. Klamm always uses `sticky`, the only one built into Kafka.";
     boolean "group.streams.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
         "In Kafka, whether assignments are computed on a background thread. Klamm always computes them in the \
          coordinator.";
@@ -39,13 +39,17 @@ settings! { pub(super) STREAMS_GROUPS:
     int "group.streams.min.task.offset.interval.ms" = "15000", at_least(1), read_only, done, internal():
         "Minimum `streams.task.offset.interval.ms` of a group.";
     int "group.streams.num.warmup.replicas" = "2", at_least(0), read_only, moot, internal():
-        "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
+        "Kafka's limit on a streams group's warm-up replicas. Klamm ignores it: it assigns one warm-up replica for \
+         each task that moves, and only to clients of its `klamm-streams` library.";
     int "group.streams.max.warmup.replicas" = "20", at_least(0), read_only, moot, internal():
-        "Limit on warm-up tasks. Klamm assigns them only to `klamm-streams` clients, one for each task that moves.";
+        "Kafka's limit on a streams group's warm-up replicas. Klamm ignores it: it assigns one warm-up replica for \
+         each task that moves, and only to clients of its `klamm-streams` library.";
     list "group.streams.rack.aware.assignment.tags" = "", any, read_only, done:
-        "Client tags that members are warned about if they lack them. The assignor does not use them.";
+        "Client tags for rack-aware task assignment. Klamm only warns members that lack these tags; its assignor does \
+         not use them.";
     class "group.streams.topology.description.plugin.class" = null, any, read_only, java:
         "Class that receives descriptions of streams topologies.";
     long "group.streams.acceptable.recovery.lag" = "10000", at_least(0), read_only, done, internal():
-        "Lag in records up to which a client may take over a stateful task.";
+        "Maximum changelog lag, in records, at which a streams client counts as caught up and may take over a stateful \
+         task.";
 }

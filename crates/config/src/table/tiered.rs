@@ -40,7 +40,8 @@ settings! { pub(super) TIERED:
     string "remote.log.storage.manager.impl.prefix" = "rsm.config.", not_empty, read_only, moot:
         "Prefix of the settings handed to the storage plugin.";
     string "remote.log.metadata.manager.impl.prefix" = "rlmm.config.", not_empty, read_only, moot:
-        "Prefix of the metadata plugin's settings. Klamm reads them only with the prefix `rlmm.config.`, so rename any that have another.";
+        "Prefix of the remote log metadata manager's settings. Klamm reads them only with the prefix `rlmm.config.`, \
+         so rename any that use a different prefix.";
     string "remote.log.storage.manager.class.name" = null, not_empty, read_only, moot:
         "Class of the storage plugin.";
     string "remote.log.storage.manager.class.path" = null, any, read_only, moot:
@@ -76,7 +77,8 @@ settings! { pub(super) TIERED:
     int "remote.log.reader.threads" = "10", at_least(1), cluster_wide, done:
         "Maximum number of reads from tiered storage at a time.";
     int "remote.log.reader.max.pending.tasks" = "100", at_least(1), read_only, done:
-        "Maximum number of waiting reads from tiered storage; further fetches get no remote records yet.";
+        "Maximum number of waiting reads from tiered storage; while this queue is full, further fetches return no \
+         remote records.";
     long "log.local.retention.ms" = "-2", at_least(-2), cluster_wide, done:
         "Age at which a segment that is in tiered storage is deleted from the local disk; -2 means `log.retention.ms`.";
     long "log.local.retention.bytes" = "-2", at_least(-2), cluster_wide, done:
@@ -113,9 +115,9 @@ settings! { pub(super) TIERED:
     short "rlmm.config.remote.log.metadata.topic.min.isr" = "2", at_least(1), read_only, done, when_set():
         "`min.insync.replicas` of `__remote_log_metadata`.";
     long "rlmm.config.remote.log.metadata.consume.wait.ms" = "120000", at_least(0), read_only, moot, when_set():
-        "How long Kafka's metadata plugin waits to read back an event that it has written.";
+        "How long Kafka's remote log metadata manager waits to read back an event that it has written.";
     long "rlmm.config.remote.log.metadata.initialization.retry.max.timeout.ms" = "120000", at_least(0), read_only, moot, when_set():
-        "Longest time over which starting the metadata plugin is retried.";
+        "How long to keep retrying the initialisation of the remote log metadata manager.";
     long "rlmm.config.remote.log.metadata.initialization.retry.interval.ms" = "100", at_least(0), read_only, moot, when_set():
         "Interval between attempts to start the remote log metadata plugin.";
 }

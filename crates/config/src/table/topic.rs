@@ -26,7 +26,8 @@ settings! { pub(super) TOPIC:
     boolean "klamm.schema.validation.content" = "false", any, per_resource, done, when_set():
         "When schema ids are validated, also reject a key or value that does not match its schema.";
     boolean "klamm.replication.relay" = "false", any, per_resource, done, when_set():
-        "Send the records to followers in other racks [through the object store](zones.md#relay-replication), which is cheaper and slower.";
+        "Send the records to followers in other racks [through the object store](zones.md#relay-replication), which \
+         saves cross-zone traffic costs but increases latency.";
     long "delete.retention.ms" = "86400000", at_least(0), per_resource, done, broker("log.cleaner.delete.retention.ms"):
         "How long a tombstone stays in a compacted topic.";
     boolean "errors.deadletterqueue.group.enable" = "false", any, per_resource, done:
@@ -45,7 +46,7 @@ settings! { pub(super) TOPIC:
         "The topic's state in an offset-preserving (exact) mirror, such as read-only copy or promoted; `klamm mirror` \
          sets it.";
     int "internal.segment.bytes" = null, any, per_resource, done, internal():
-        "Segment size below the usual minimum, for tests.";
+        "For tests only: a segment size that may be below the usual minimum.";
     list "leader.replication.throttled.replicas" = "", throttled_replicas, per_resource, done:
         "Replicas that are throttled on the leader side, as `partition:broker,…` or `*`.";
     long "local.retention.bytes" = "-2", at_least(-2), per_resource, done, broker("log.local.retention.bytes"):
@@ -56,7 +57,7 @@ settings! { pub(super) TOPIC:
     long "max.compaction.lag.ms" = "9223372036854775807", at_least(1), per_resource, done, broker("log.cleaner.max.compaction.lag.ms"):
         "Maximum time before a record becomes eligible for compaction.";
     int "max.decompressed.message.bytes" = "2147483639", between(1, 2_147_483_639), per_resource, done, broker("max.decompressed.message.bytes"):
-        "Largest size of one record once decompressed, wherever the broker decompresses.";
+        "Maximum decompressed size of one record; it is checked whenever the broker has to decompress a batch.";
     int "max.message.bytes" = "1048588", at_least(0), per_resource, done, broker("message.max.bytes"):
         "Largest record batch accepted, after compression.";
     long "message.timestamp.after.max.ms" = "3600000", at_least(0), per_resource, done, broker("log.message.timestamp.after.max.ms"):

@@ -56,7 +56,8 @@ settings! { pub(super) QUOTAS:
     class "client.quota.callback.class" = null, any, read_only, java:
         "Java class that computes custom quotas; Klamm applies only the quotas stored in the cluster.";
     string "klamm.balance.replication.throttled.rates" = "", any, cluster_wide, done:
-        "Set by the balancer while its throttles are active: the rates that it has set and will remove.";
+        "Internal record of the replication throttle rates that the automatic partition balancer has set, so that it \
+         can remove them afterwards.";
     long "leader.replication.throttled.rate" = "9223372036854775807", at_least(0), cluster_wide, done, when_set():
         "Maximum bytes per second sent for throttled replicas.";
     long "follower.replication.throttled.rate" = "9223372036854775807", at_least(0), cluster_wide, done, when_set():

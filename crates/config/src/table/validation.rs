@@ -30,5 +30,5 @@ settings! { pub(super) VALIDATION:
     password "confluent.ssl.key.password" = null, any, read_only, done, when_set():
         "The password of the private key in the key store for the schema registry.";
     int "confluent.schema.registry.max.cache.size" = "10000", at_least(1), read_only, done, when_set():
-        "Number of registry responses that a broker caches.";
+        "Number of schema registry responses that a broker caches.";
 }

@@ -62,7 +62,7 @@ impl Bound {
         let min = end(min)?;
         let max = end(max)?;
         require(min != Value::Null || max != Value::Null, || {
-            "a range needs at least one end".to_owned()
+            "a range needs a minimum, a maximum or both".to_owned()
         })?;
         require(!is_below(&max, &min), || {
             format!(
@@ -171,15 +171,18 @@ fn usual_mistake(pattern: &str) -> Option<&'static str> {
         .any(|class| pattern.contains(class));
 
     if pattern.is_empty() {
-        Some("matches no name; .* matches all")
+        Some("is empty, so it matches no name; use .* to match all topics")
     } else if has_class && !pattern.contains('[') {
         Some(
-            "seems to have lost its brackets, which kafka-configs keeps only with --add-config-file",
+            "seems to have lost its brackets, which kafka-configs keeps only with --add-config-file, not with \
+             --add-config",
         )
     } else if pattern.match_indices('*').any(is_wildcard) {
         Some("is read as a regular expression, so write .* in place of *")
     } else if pattern.match_indices([',', ' ']).any(is_separator) {
-        Some("contains a comma or a space, which topic names cannot; separate names with |")
+        Some(
+            "contains a comma or a space, which is not allowed in topic names; separate names with |",
+        )
     } else if pattern.contains(r"\\") {
         Some("matches a backslash, which topic names cannot contain; write a single backslash")
     } else {

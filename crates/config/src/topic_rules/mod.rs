@@ -204,7 +204,8 @@ impl TopicRules {
     pub fn check_deletion(&self, topic: &str) -> Result<(), Conflict> {
         match self.of_topic(topic).find(|rule| !rule.is_deletable) {
             Some(rule) => Err(Conflict::new(format!(
-                "rule '{}' protects topic '{topic}' from deletion; an administrator can add it to {}",
+                "rule '{}' protects topic '{topic}' from deletion; to exempt the topic, an administrator can add it to \
+                 {}",
                 rule.name,
                 setting_name(&rule.name, rule::EXCEPT)
             ))),

@@ -98,7 +98,8 @@ impl Rule {
         let topics = pattern(TOPICS)?.ok_or_else(|| {
             let others: Vec<_> = clauses.keys().map(String::as_str).collect();
             Conflict::new(format!(
-                "it needs a topics clause, such as .* for all topics, in addition to [{}]",
+                "it needs a topics clause that selects the topics to which the rule applies, such as .* for all \
+                 topics; it has only [{}]",
                 others.join(", ")
             ))
         })?;

@@ -162,7 +162,7 @@ fn a_wrong_rule_is_refused_with_its_cause() {
         ("except=(", "except: '(' is not a valid regular expression"),
         ("name=(?!a).*", "backtracking"),
         ("partitions=1-12", "MIN..MAX"),
-        ("partitions=..", "at least one end"),
+        ("partitions=..", "a minimum, a maximum or both"),
         ("partitions=0", "at least 1"),
         ("retention.ms=-1..5", "at least unlimited and at most 5"),
         ("retention.ms=86,400,000", "without commas"),

@@ -80,7 +80,7 @@ impl Masks {
             .find(|rule| rule.topics.is_empty() || hides_nothing(rule))
         {
             Some(Rule { name, .. }) => Err(MasksError(format!(
-                "a rule needs {name}.topics and {name}.fields, or {name}.topics and {name}.only"
+                "a masking rule needs {name}.topics and {name}.fields, or {name}.topics and {name}.only"
             ))),
             None if rules.is_empty() => Err(MasksError("the file contains no rules".to_owned())),
             None => Ok(Self(rules.into_values().map(Arc::new).collect())),
@@ -282,8 +282,8 @@ mod tests {
     fn a_rule_that_could_be_misread_is_refused() {
         for (text, expected) in [
             ("# nothing", "the file contains no rules"),
-            ("a.topics=t", "a rule needs a.topics and a.fields"),
-            ("a.topics=t\na.fields=", "a rule needs"),
+            ("a.topics=t", "a masking rule needs a.topics and a.fields"),
+            ("a.topics=t\na.fields=", "a masking rule needs"),
             ("a.topics=t\na.field=x", "line 2: expected NAME.topics"),
             ("topics=t", "line 1: expected NAME.topics"),
             (

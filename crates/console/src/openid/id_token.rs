@@ -25,7 +25,9 @@ impl Parties<'_> {
         if self.claims(token)?["nonce"] == nonce {
             Ok(signed.principal)
         } else {
-            Err(refused("The ID token belongs to another login."))
+            Err(refused(
+                "The ID token belongs to another login attempt: its nonce does not match.",
+            ))
         }
     }
 

@@ -91,7 +91,7 @@ impl Provider {
             .find(|(name, _)| OWN_PARAMETERS.contains(&&**name))
         {
             return Err(wrong(&format!(
-                "the console sets the authorization parameter {name} itself"
+                "the authorization parameter {name} cannot be configured, because the console sets it itself"
             )));
         }
 
@@ -144,7 +144,9 @@ impl Provider {
         let endpoints = self.endpoints().await?;
         // RFC 9207: a code of another provider must not be sent to this one.
         if (endpoints.names_issuer || !issuer.is_empty()) && issuer != endpoints.issuer {
-            return Err(refused("The response is from a different issuer."));
+            return Err(refused(
+                "The login response is from a different issuer than the configured OpenID provider.",
+            ));
         }
 
         let callback = self.callback();

@@ -159,7 +159,7 @@ fn advice(visit: &Visit, bill: &Bill) -> Markup {
         .column(Long("Change"), |advice| &advice.text)
         .or(empty(
             "Nothing to save",
-            "Neither relay replication nor client.rack would lower this bill.",
+            "Neither relay replication (through the object store) nor client.rack would lower this bill.",
         ));
     section("Savings", table)
 }

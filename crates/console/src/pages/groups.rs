@@ -152,7 +152,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
                 // The chart ends with the lag that was just read, so that it agrees with the figure above. The last
                 // argument is the text for a chart that lacks points.
                 (chart("Lag in records", &history.ending_with(span.end, lag as f64), &span, compact, COLLECTING))
-                (chart("Age of the oldest unread record", &delays, &span, |ms| duration(ms as i64), "Requires two samples, and READ on the topics."))
+                (chart("Age of the oldest unread record", &delays, &span, |ms| duration(ms as i64), "This chart \
+                    appears once the console has sampled the group twice, and requires READ on the topics."))
             }
         }
         (section("Partitions", partitions(visit, &positions)))

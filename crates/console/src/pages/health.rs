@@ -200,7 +200,8 @@ pub(super) fn verdict(
     html! {
         p.notice.verdict.(if is_checking { Tone::Plain } else { tone }) {
             @if is_checking {
-                strong { "Checking…" } span { "All replicas are in sync. Groups and connectors are not known yet." }
+                strong { "Checking…" } span { "All replicas are in sync. Groups and connectors have not been checked \
+                    yet." }
             } @else if tone == Tone::Good {
                 strong { "Healthy" }
                 span {

@@ -23,8 +23,8 @@ pub(super) async fn open_transactions(visit: &Visit, topic: &Topic) -> Option<St
         .ok()?;
     (held > 0).then(|| {
         format!(
-            "An open transaction holds back the newest {}, also from exports. The option “Include uncommitted” shows \
-             them.",
+            "An open transaction holds back the newest {}, both on this page and in exports. The option “Include \
+             uncommitted” shows them.",
             plural(held as usize, "offset")
         )
     })

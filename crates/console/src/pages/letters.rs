@@ -158,7 +158,7 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
                 let LetterPosition {
                     partition, offset, ..
                 } = place;
-                let before = plural(sent.len(), "letter");
+                let before = plural(sent.len(), "record");
                 problem.text += &format!(
                     " Sending stopped at offset {offset} of partition {partition}, after {before}."
                 );
@@ -209,7 +209,8 @@ pub(super) async fn sent_notice(
 
     Some(match receipts.get(&letter)? {
         Receipt::Unconfirmed => html! {
-            p.notice.warning { "This record may have been redriven: the broker did not acknowledge the write." }
+            p.notice.warning { "This record may have been redriven to its original topic, but the broker did not \
+                acknowledge the write." }
         },
         Receipt::Sent {
             partition,
@@ -375,7 +376,7 @@ fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'
 fn pager(visit: &Visit, found: &SearchResult) -> Markup {
     html! {
         nav.pager aria-label="Pages" {
-            span { (plural(found.rows.len(), "letter")) ", newest first" }
+            span { (plural(found.rows.len(), "dead-letter record")) ", newest first" }
             @if visit.fields.has("cursor") { a.button href=(visit.link(&[("cursor", "")])) { "First page" } }
             @if !found.cursor.is_empty() {
                 @if !visit.fields.has("many") {
@@ -390,7 +391,7 @@ fn pager(visit: &Visit, found: &SearchResult) -> Markup {
 fn incomplete_notice() -> Markup {
     html! {
         p.notice.plain {
-            "A record that was redriven by another console, or before this one started, may not be marked as sent. "
+            "A record that was redriven by another console, or before this console started, may not be marked as sent. "
             "Its original topic is too large to search, or you are not authorized to read it."
         }
     }

@@ -98,7 +98,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         p.muted {
             @if total > names.len() { "These are the busiest " (names.len()) " of " (count(total)) " topics. " }
             @if more_writers + more_readers > 0 { (count(more_writers + more_readers)) " more producers and consumers are not shown. " }
-            "Rates are in records per second. Producer rates are in bytes, across all their requests. "
+            "Rates are in records per second. Producer rates are in bytes per second, and include all requests of that \
+             client. "
             @if sample.nodes.clients.is_empty() { "Only Klamm brokers report producers, and only with DESCRIBE_CONFIGS on the cluster." }
         }
     };

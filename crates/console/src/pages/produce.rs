@@ -230,7 +230,7 @@ async fn check_without_schema(visit: &Visit, topic: &str, part: &str) -> Result<
         }
     };
     Err(Problem::invalid(format!(
-        "{reason} Choose “JSON to latest schema”, or select the checkbox to write without it."
+        "{reason} Choose “JSON to latest schema”, or select the checkbox to write without the schema."
     )))
 }
 

@@ -128,7 +128,7 @@ fn in_flight(jobs: &Jobs) -> Markup {
     ];
     html! {
         (table(columns, ranges.iter().take(PAGE_ROWS).map(row)))
-        @if ranges.len() > PAGE_ROWS { p.notice.plain { "Jobs after these are not shown." } }
+        @if ranges.len() > PAGE_ROWS { p.notice.plain { "Only the first jobs are shown." } }
     }
 }
 

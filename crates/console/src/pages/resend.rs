@@ -95,8 +95,8 @@ pub(super) async fn show(
                  is kept."
             }
             @if origin.is_some() {
-                p { "If it is sent to its original topic, it is written to its original partition, without the error \
-                    headers." }
+                p { "If the record is sent to its original topic, it is written to its original partition, without the \
+                    error headers." }
             }
             label { "Topic" input name="topic" value=(target) autocomplete="off" spellcheck="false"; }
             (form::hidden("timestamp", &record.timestamp.to_string()))
@@ -307,7 +307,7 @@ impl<'v> Sender<'v> {
         // A guess masks too much, which proves nothing about the target.
         if !there.includes(&mask) || sight.is_guessing() && target != self.topic {
             return Err(Problem::forbidden(format!(
-                "The record is masked for you, and might not be masked in {target}. It was not sent."
+                "Data in this record is masked for you, and might not be masked in {target}. It was not sent."
             )));
         }
         Ok(mask)

@@ -209,7 +209,9 @@ pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
         .await?
         .contains(&inbox)
     {
-        return Err(Problem::missing("That topic is not a scheduler inbox."));
+        return Err(Problem::missing(
+            "That topic is not a scheduler inbox, the topic from which a scheduler reads delayed records.",
+        ));
     }
 
     let position: schedules::Position = visit

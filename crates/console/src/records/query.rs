@@ -252,7 +252,8 @@ impl Query {
         // A scheduler's inbox has the masks of the topic that it delivers to, and dead letters those of the topic
         // that they come from. If that topic is unknown, it could be any.
         if self.reader.sight.lacks_target() {
-            let reason = "No scheduler has read this inbox yet, or you are not authorized to read its totals";
+            let reason = "No scheduler has read this inbox yet, or you are not authorized to read the scheduler's \
+                totals topic";
             self.warnings.push(format!(
                 "{reason}. Its target topic is therefore unknown, and all masking rules apply."
             ));

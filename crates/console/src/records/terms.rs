@@ -44,7 +44,7 @@ impl<'f> Terms<'f> {
                 Err(error) => {
                     terms.texts.push(line);
                     terms.doubt = seems_a_condition(line).then(|| {
-                        format!("This was searched as text. As a condition, it is invalid {error}.")
+                        format!("This was searched as text, because it is not a valid filter condition ({error}).")
                     });
                 }
             }

@@ -135,7 +135,8 @@ const CONFIRMATIONS: &[(&str, &str)] = &[
     ("cancelled", "The record is cancelled."),
     (
         "cancelling",
-        "The cancellation is in the inbox. No scheduler has confirmed it yet.",
+        "The request to cancel the delayed record is in the scheduler's inbox topic. No scheduler has confirmed it \
+         yet.",
     ),
     ("requested", "Connect accepted the request."),
 ];

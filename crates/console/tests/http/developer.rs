@@ -201,7 +201,7 @@ async fn dead_letters_go_back_once_in_bulk_or_edited_and_another_console_knows()
         .post(list, &[("letters", "0.2.6")])
         .await
         .is(400)
-        .has("offset 2 of partition 0, after 0 letters");
+        .has("offset 2 of partition 0, after 0 records");
     visitor.post(list, &[]).await.is(400);
     let send = "/topics/dead/records/0/3/send";
     visitor

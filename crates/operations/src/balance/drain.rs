@@ -443,7 +443,8 @@ impl Hindrance {
     fn reason(self, disk_percent_max: u64) -> String {
         match self {
             Self::Moving => "a reassignment is in progress".to_owned(),
-            Self::SilentLeader => "the partition's leader has not reported its replica".to_owned(),
+            Self::SilentLeader => "the partition's leader has not reported its replica in DescribeLogDirs, or is not \
+                in sync".to_owned(),
             Self::NoLeader => "no in-sync replica is online to copy from; start a broker that has one".to_owned(),
             Self::TooFewBrokers => {
                 "every running broker that is not excluded, cordoned or draining already has a replica; add a \

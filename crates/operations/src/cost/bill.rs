@@ -356,9 +356,9 @@ impl Measurement {
         if topic.is_relayed {
             let share = direct / (direct + store);
             let text = format!(
-                "it uses relay replication, but {:.0} % of its replication bypasses the object store: a broker leads \
-                 less than {}, a follower is catching up, the delay would throttle a producer, or the object store is \
-                 failing (see klamm doctor){}",
+                "the topic uses relay replication, but {:.0} % of its replication bypasses the object store. Possible \
+                 causes: a leader receives less than {}, a follower is catching up, the added latency would throttle a \
+                 producer, or the object store is failing (see klamm doctor){}",
                 share * 100.0,
                 self.shown_relay_rate_min(),
                 self.producers_needs(topic),
@@ -373,7 +373,8 @@ impl Measurement {
             Some((saving, text))
         } else {
             let text = format!(
-                "relaying it through the object store would not pay off: that requires {} on a broker",
+                "relaying it through the object store would not pay off: relay replication saves money only with at \
+                 least {} on one broker",
                 self.shown_relay_rate_min()
             );
             Some((0.0, text))
@@ -414,9 +415,9 @@ impl Measurement {
 
         let batch_bytes = topic.bytes.produced.sum() / topic.batches;
         let limited = if in_flight > JAVA_IN_FLIGHT {
-            "an idempotent producer allows 5 (Java) or 1 (librdkafka)"
+            "an idempotent producer allows only 5 (Java) or 1 (librdkafka) in flight"
         } else {
-            "an idempotent librdkafka producer allows 1"
+            "an idempotent librdkafka producer allows 1 in flight"
         };
         let remedy = if batch_bytes < LARGE_BATCH_BYTES {
             "set batch.size=1000000 and linger.ms=100"
@@ -424,8 +425,8 @@ impl Measurement {
             "add partitions, since batch.size is at its limit"
         };
         format!(
-            "; with its batches of {}, relay replication needs {in_flight:.0} batches in flight for each partition, \
-             and {limited}, so first {remedy}",
+            "; with this topic's batch size of {}, producers need {in_flight:.0} batches in flight for each partition \
+             to keep their throughput under relay replication, but {limited}, so first {remedy}",
             shown_bytes(batch_bytes as u64),
             in_flight = in_flight.ceil(),
         )

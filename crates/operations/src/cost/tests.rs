@@ -110,7 +110,8 @@ fn the_relay_is_advised_with_what_the_measured_batches_need() {
     );
     let large = relay_advice(3e6, 1e6);
     assert!(
-        large.contains("idempotent librdkafka producer allows 1, so first add partitions"),
+        large
+            .contains("idempotent librdkafka producer allows 1 in flight, so first add partitions"),
         "{large}"
     );
     assert!(!relay_advice(1.5e6, 1e6).contains("in flight"));
@@ -183,7 +184,7 @@ fn a_relayed_topic_pays_for_the_requests_and_is_named_if_it_goes_directly() {
     assert!(
         bill.advice[0]
             .text
-            .starts_with("it uses relay replication, but 50 %"),
+            .starts_with("the topic uses relay replication, but 50 %"),
         "{:?}",
         bill.advice
     );

@@ -242,7 +242,7 @@ fn add_setting(
     let Some((_, settings)) = connectors.iter_mut().find(|(role, _)| role.word() == word) else {
         let words = Vec::from_iter(connectors.keys().map(|role| format!("{}.", role.word())));
         return Err(InvalidCopy(format!(
-            "the setting {given} must begin with its connector: {}",
+            "the setting {given} must begin with the prefix of the connector that it applies to: {}",
             words.join(" or ")
         )));
     };
@@ -362,7 +362,8 @@ fn server(from: &Address) -> Result<Settings, InvalidCopy> {
             (Engine::MySql, "ssl-mode") => "database.ssl.mode".to_owned(),
             _ => {
                 return Err(InvalidCopy(format!(
-                    "the source's URL has the unknown option {key}; use the connector setting instead"
+                    "the source's URL has the unknown option {key}; pass it as a setting of the source connector \
+                     instead"
                 )));
             }
         };
@@ -437,7 +438,7 @@ fn iceberg(name: &str, catalog: &str) -> Result<Settings, InvalidCopy> {
         ]));
     } else {
         return Err(InvalidCopy::new(
-            "iceberg: needs a REST catalog's URL without credentials, or an absolute directory path",
+            "an iceberg: target needs a REST catalog's URL without credentials, or an absolute directory path",
         ));
     }
     Ok(all)

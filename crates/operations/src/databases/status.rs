@@ -176,7 +176,7 @@ impl Table {
         }
         if report.is_migrating && matches!(self.state, TableState::Current | TableState::Behind) {
             self.state = TableState::Copying;
-            self.reason = Some("the target is altering or rebuilding it".to_owned());
+            self.reason = Some("the target is altering or rebuilding this table".to_owned());
         }
         if let Some(error) = &report.error
             && self.state != TableState::Waiting
@@ -300,8 +300,8 @@ impl DatabaseCopy {
         }
         // A source is released only as one step of a command, so that command has not ended.
         if self.source.is_released() {
-            problems.push("source: it has dropped its replication slot and is not reading; run the interrupted command \
-                again".to_owned());
+            problems.push("source: the connector has dropped its replication slot and is not reading, because a klamm \
+                database command was interrupted; run that command again".to_owned());
         }
 
         let has = |state: &str| {

@@ -183,7 +183,7 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
             .map_err(|error| failed(&error))?;
         if stored.is_some_and(|stored| !has_rules(&stored)) {
             return Err(failed(
-                &"the registry stored the schema, but dropped its rules",
+                &"the registry stored the schema, but dropped its rules (the schema's ruleSet)",
             ));
         }
     }

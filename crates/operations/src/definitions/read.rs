@@ -195,7 +195,7 @@ async fn listed(
             message: None,
         };
         return Err(Error::Refused(vec![(
-            "the resources that have settings".to_owned(),
+            "listing the resources that have settings".to_owned(),
             refusal,
         )]));
     }

@@ -149,7 +149,7 @@ impl Plan {
                     self.obstacles.push(refusal.to_string())
                 }
                 (Ok(()), Err(refusal)) => self.warnings.push(format!(
-                    "{refusal}; it is accepted, because new rules are applied after the file's topics"
+                    "{refusal}; the change is accepted anyway, because new rules are applied after the file's topics"
                 )),
                 // The change is allowed, or the cluster's dry run will name the refusal.
                 _ => {}

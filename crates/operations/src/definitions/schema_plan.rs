@@ -56,7 +56,8 @@ impl Plan {
                     // Registering it again would not help, since the registry drops the rules of a request.
                     Ok(Some(found)) if has_rules(&version.schema) && !has_rules(&found.schema) => {
                         self.obstacles.push(format!(
-                            "subject {name}: the registry has this schema without its rules"
+                            "subject {name}: the registry has this schema without its rules (ruleSet), and registering \
+                             it again would not add them"
                         ))
                     }
                     Ok(Some(found)) if found.is_deleted == version.is_deleted => {}

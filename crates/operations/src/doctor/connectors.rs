@@ -22,7 +22,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         match statuses {
             Ok(statuses) => report.findings.extend(judge(&statuses)),
             Err(error) => report.missed(
-                &format!("missing changes and failures of the connectors in {topic}"),
+                &format!(
+                    "failures and missed database changes of the connectors in status topic {topic}"
+                ),
                 Some(error),
             ),
         }
@@ -35,7 +37,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     {
         report
             .unchecked
-            .push(format!("missing changes and failures of {hidden}"));
+            .push(format!("failures and missed database changes of {hidden}"));
     }
     Ok(report)
 }

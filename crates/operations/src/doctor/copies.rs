@@ -147,8 +147,8 @@ fn judge_load_failure(failure: &LoadFailure) -> Finding {
     let what = format!("Broker {broker} cannot load the coordinator of {topic}-{partition}");
     Finding::new(Critical, "coordinator-unloadable", what)
         .because(format!("The groups or transactions stored in that partition are unavailable: {cause}."))
-        .step("a repair cannot help, because all replicas contain that record; if a newer release wrote it, run that \
-            release again")
+        .step("a repair cannot help, because all replicas contain the record that cannot be loaded; if a newer release \
+            wrote it, run that release again")
         .step(format!("otherwise inspect the log on broker {broker}:"))
         .run(format!("klamm log dump LOG_DIRECTORY/{topic}-{partition}"))
 }
@@ -159,7 +159,7 @@ fn judge_scrubs(survey: &Survey) -> Option<Finding> {
     let brokers: Vec<i32> = overdue.map(|(broker, _)| *broker).collect();
 
     let what = format!(
-        "Broker {} has not finished a scrub for {}",
+        "Broker {} has not finished a scrub for {}; a scrub checks its logs for corruption",
         names(&brokers),
         shown_duration(age_ms)
     );

@@ -151,8 +151,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 
         report.findings.extend(condition.losses.iter().map(|loss| {
             Finding::new(Critical, "records-lost", format!("When node {id} started, {loss}"))
-                .because("Unless the replica was still catching up, this means that its journal was missing or that \
-                    its disk lost synced writes. The records are lost if this node was their last leader.")
+                .because("Unless the replica was still catching up, this means that the node's write-ahead journal was \
+                    missing or that its disk lost synced writes. The records are lost if this node was their last \
+                    leader.")
                 .step(format!("check the disk, and restore any lost records from a backup; restarting node {id} \
                     clears this finding"))
                 .run("klamm cluster events")

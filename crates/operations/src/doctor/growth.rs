@@ -30,7 +30,8 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
 
         if refused > 0 {
             let why = format!(
-                "The brokers have rejected {refused} more requests, so its new producers cannot write."
+                "The brokers have rejected {refused} more requests for producer ids, so the client's new producers \
+                 cannot write."
             );
             let finding = Finding::new(Critical, "producer-ids", what)
                 .because(why)
@@ -45,7 +46,8 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
         (per_hour >= PRODUCER_IDS_PER_HOUR_MAX).then(|| {
             Finding::new(Warning, "producer-ids", what)
                 .because(
-                    "Each partition that it writes to keeps those ids in memory for producer.id.expiration.ms.",
+                    "Each partition that the client writes to keeps those producer ids in memory for \
+                     producer.id.expiration.ms.",
                 )
                 .step(advice)
                 .step("until the application is fixed, limit the producer ids that each broker gives a client:")

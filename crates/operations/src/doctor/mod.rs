@@ -377,7 +377,7 @@ async fn examine_backups(patient: &Patient<'_>) -> Result<Report, Error> {
                 || "It has no restore point.".to_owned(),
                 |ms| {
                     format!(
-                        "A restore would lose the last {}.",
+                        "A restore would lose the records of the last {}.",
                         time::shown_duration(ms)
                     )
                 },

@@ -40,7 +40,7 @@ pub(super) fn judge_restores(topics: &BTreeMap<String, Settings>) -> Option<Find
     );
     (!topics.is_empty()).then(|| {
         Finding::new(Warning, "restore-unfinished", what)
-            .because("Such a topic is missing records, and rejects writes until the restore completes.")
+            .because("A partly restored topic is missing records, and rejects writes until the restore completes.")
             .step(
                 "unless the restore is still running, repeat the klamm restore command, which resumes where it \
                  stopped",
@@ -68,7 +68,8 @@ pub(super) fn judge_switches(topics: &BTreeMap<String, Settings>) -> Vec<Finding
     let left = (!fenced.is_empty()).then(|| {
         let what = format!("{} been fenced for a switchover: {}", have(fenced.len(), "topic"), names(&fenced));
         Finding::new(Notice, "topic-fenced", what)
-            .because("They reject writes in this cluster, which is expected if the other cluster has taken over.")
+            .because("These topics reject writes in this cluster, which is expected if the other cluster has taken \
+                over.")
             .step("if the switchover failed, repeat it, or undo it with klamm migrate cancel or klamm mirror promote \
                 --cancel")
     });

@@ -45,7 +45,9 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             "voter-behind",
             format!("Voter {id} is lagging behind the active controller"),
         )
-        .because("It is down, partitioned or slow, so the quorum tolerates one failure fewer.")
+        .because(
+            "The voter is down, partitioned or slow, so the quorum tolerates one failure fewer.",
+        )
         .step(format!(
             "read the log of node {id}, and start it if it has stopped"
         ))
@@ -54,8 +56,8 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
     findings.extend(health.fenced.iter().map(|id| {
         Finding::new(Warning, "broker-fenced", format!("Broker {id} is fenced"))
             .because(
-                "It has stopped, its heartbeats are not reaching the controller, or it has stepped down because its \
-                 disk is unresponsive. The events show the cause. Its replicas are falling behind.",
+                "The broker has stopped, its heartbeats are not reaching the controller, or it has stepped down \
+                 because its disk is unresponsive. The events show the cause. Its replicas are falling behind.",
             )
             .run(format!("klamm cluster events --kind broker --subject {id}"))
             .step("if it is degraded, check its disk, and otherwise its process and network; if it is permanently \
@@ -145,7 +147,8 @@ fn replaced_voter(picture: &Picture, id: i32) -> Finding {
     );
     Finding::new(Warning, "voter-replaced", format!("Voter {id} is running with a new metadata disk, and has lost \
         its vote"))
-        .because("A voter is identified by its node id and its disk, so the quorum tolerates one failure fewer.")
+        .because("A voter is identified by its node id and its directory id, so the node no longer counts as that \
+            voter, and the quorum tolerates one failure fewer.")
         .run(format!("klamm quorum remove-voter {id}"))
         .run(format!("klamm quorum add-voter {id} --endpoint {}", word(&endpoint)))
 }

@@ -69,8 +69,8 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
                 "inbox-late",
                 format!("The scheduler of {inbox} is {late} behind"),
             );
-            let why = "It is restoring its state, has more due records than its rate limit or a quota allows, or is \
-                waiting for an open transaction in the inbox.";
+            let why = "The scheduler is restoring its state, has more due records than its rate limit or a quota \
+                allows, or is waiting for an open transaction in the inbox.";
             Some(
                 finding
                     .because(why)
@@ -148,7 +148,7 @@ fn dead_letters(inbox: &Inbox) -> Finding {
         ),
     )
     .because(format!(
-        "They are in {topic}, each with its reason in a header."
+        "The undelivered records are in {topic}, each with its reason in a header."
     ))
     .run(format!(
         "klamm consume --from-beginning --until-end --json {}{}",

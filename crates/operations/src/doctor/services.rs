@@ -10,8 +10,8 @@ pub(super) fn judge(node: i32, condition: &Condition) -> Vec<Finding> {
     let judge = |(service, error): (&String, &String)| {
         Finding::new(Warning, CHECK, format!("The {service} service of node {node} cannot run"))
             .because(format!("The node continues to serve clients without it. It reports: {error}."))
-            .step("if it is the schema registry, grant any permission that the error mentions, and it recovers \
-                automatically; otherwise fix the cause and restart the node")
+            .step("if the service is the schema registry, grant any permission that the error mentions, and it \
+                recovers automatically; otherwise fix the cause and restart the node")
             .run("klamm acl list")
     };
     condition.service_failures.iter().map(judge).collect()

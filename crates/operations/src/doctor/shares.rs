@@ -156,7 +156,8 @@ pub(super) fn judge_letters(id: &str, states: &States) -> Option<Finding> {
     let (severity, consequence) = if failing.iter().any(|state| is_held_up(state)) {
         (
             Critical,
-            "These records hold all available record locks, so no new records are delivered",
+            "The records that are waiting to be dead-lettered hold all available record locks, so no new records are \
+             delivered",
         )
     } else {
         (
@@ -172,7 +173,7 @@ pub(super) fn judge_letters(id: &str, states: &States) -> Option<Finding> {
     Some(
         Finding::new(severity, "dead-letters-unwritten", what)
             .because(format!("The leader reports: {problem}. {consequence}."))
-            .step("fix the dead-letter topic, which this command shows; the leader retries automatically:")
+            .step("fix the dead-letter topic, and the leader retries automatically; to see which topic it is:")
             .run(format!("klamm config describe {}", group_option(id))),
     )
 }
@@ -254,7 +255,7 @@ pub(super) fn judge_letter_topic(id: &str, settings: &LetterSettings<'_>) -> Opt
     };
 
     let why = if is_lossless {
-        "Records that cannot be processed remain unfinished."
+        "Records that cannot be processed remain unacknowledged."
     } else {
         "Records that cannot be processed are dropped."
     };

@@ -491,7 +491,7 @@ fn an_overdue_scrub_is_named_with_its_age() {
     assert_eq!(findings.len(), 1);
     assert_eq!(
         findings[0].what,
-        "Broker 3 has not finished a scrub for 18d"
+        "Broker 3 has not finished a scrub for 18d; a scrub checks its logs for corruption"
     );
 }
 

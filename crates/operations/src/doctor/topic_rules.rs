@@ -13,7 +13,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     if !survey.unread.is_empty() {
         let topics = names(&survey.unread);
         report.unchecked.push(format!(
-            "the topic rules for {topics}: their settings could not be read"
+            "compliance of {topics} with the topic rules: their settings could not be read"
         ));
     }
 

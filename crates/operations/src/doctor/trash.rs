@@ -31,8 +31,10 @@ fn judge(broker: i32, trash: &Trash) -> Option<Finding> {
         shown_bytes(bytes),
         names(&partitions)
     );
-    let mut why = "Such a directory may hold the last copy of some records, so it does not expire."
-        .to_owned();
+    let mut why =
+        "Each of these directories may hold the last copy of some records, so it is never deleted \
+        from the trash automatically."
+            .to_owned();
     if !first.reason.is_empty() {
         why = format!("{why} Reason for the first one: {}.", first.reason);
     }

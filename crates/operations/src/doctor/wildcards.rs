@@ -122,7 +122,7 @@ fn judge_services(acls: &[Acl], brokers: &BTreeMap<String, Settings>) -> Option<
         .all(|settings| settings.contains_key(TOPICS_ONLY))
     {
         let step = format!(
-            "then restart with {TOPICS_ONLY}=true: broker {}",
+            "then set {TOPICS_ONLY}=true on these brokers, and restart them: {}",
             lacking.join(", ")
         );
         return Some(finding.step(step));

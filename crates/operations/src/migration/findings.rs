@@ -294,8 +294,9 @@ impl Inventory {
             (
                 rules,
                 "to be set after the migration",
-                "A rule could reject the copy of an older topic. klamm export --only topic-rules exports the rules \
-                 for klamm apply.",
+                "Topic rules are not migrated, because they could prevent an older topic from being created in the \
+                 target. Afterwards, export them with klamm export --only topic-rules, and apply them with klamm \
+                 apply.",
             ),
             (
                 of_topics,
@@ -306,8 +307,8 @@ impl Inventory {
             (
                 dynamic,
                 "to be set again manually",
-                "It is specific to one node, or to the nodes' listeners and threads, so the migration does not copy \
-                 it.",
+                "Such a setting is specific to one node, or to the nodes' listeners and threads, so the migration does \
+                 not copy it.",
             ),
         ];
 
@@ -383,7 +384,7 @@ impl Inventory {
                 && topic.name.starts_with("__")
                 && &*topic.name != "__remote_log_metadata"
         });
-        let why = "A mirror treats such a topic as internal, and skips it.";
+        let why = "A mirror treats a topic whose name begins with __ as internal, and skips it.";
         let hidden = hidden.map(|topic| &*topic.name).collect();
         add(
             Warning,
@@ -429,7 +430,8 @@ impl Inventory {
                     "schemas",
                     format!("The schemas are copied as the topic {SCHEMAS_TOPIC}"),
                 )
-                .because("A registry can write to the copy only after the switch.")
+                .because("The copied topic is read-only until the switch to the new cluster, so a schema registry \
+                    cannot write to it before then.")
                 .step(
                     "start the registry after the switch, or specify both registries with --from-registry and \
                      --to-registry",
@@ -441,8 +443,8 @@ impl Inventory {
         if self.transactional_ids > 0 {
             findings.push(
                 Finding::new(Notice, "transactions", format!("{} to register again", have(self.transactional_ids, "transactional id")))
-                    .because("Producers register automatically at startup, but a job that resumes a prepared \
-                        transaction from a checkpoint cannot.")
+                    .because("Producers register their transactional ids automatically at startup, but a job that \
+                        resumes a prepared transaction from a checkpoint cannot resume it in the new cluster.")
                     .step("let such jobs commit their transactions, and stop them"),
             );
         }

@@ -130,7 +130,7 @@ impl Inventory {
             findings.push(
                 Finding::new(Critical, "name-taken", what)
                     .because("A mirror never overwrites a topic.")
-                    .step("only if the records of the target's topics are not needed:")
+                    .step("delete the target's topics, but only if their records are not needed:")
                     .run_all(fixes),
             );
         }
@@ -268,8 +268,8 @@ impl Inventory {
             have(settings.len(), "setting"),
             names(&settings)
         );
-        let why = "The old brokers set it in their configuration files. The difference would affect clients and new \
-            topics.";
+        let why = "The old brokers have these settings in their configuration files, which are not migrated. The \
+            difference would affect clients and new topics.";
         (!settings.is_empty()).then(|| {
             Finding::new(Warning, "other-defaults", what)
                 .because(why)

@@ -125,9 +125,9 @@ impl Redrive {
             let survey = Survey::take(&admin, &readers, &shape).await?;
             if survey.incomplete > 0 && !self.discards_incomplete {
                 return Err(Error::Obstacles(vec![format!(
-                    "{} has dead-letter records without their job, which was too large or already deleted ({}). \
-                     Nothing was redriven. Inspect them with `klamm queue peek {} --dead`, and add \
-                     --discard-incomplete to delete them",
+                    "{} has dead-letter records without their job, because the original record was too large or \
+                     already deleted (count: {}). Nothing was redriven. Inspect them with `klamm queue peek {} \
+                     --dead`, and add --discard-incomplete to delete them",
                     letters.name, survey.incomplete, shape.name
                 )]));
             }
@@ -278,7 +278,8 @@ async fn redrive(
             read_to = step.end;
         } else if read_to == step.start {
             let reason = format!(
-                "{} has no dead-letter record in the batches at offset {read_to}",
+                "the redrive cannot continue: reading {} from offset {read_to} reached the size limit before it \
+                 returned any dead-letter record",
                 reader.partition
             );
             return Err(Error::Obstacles(vec![reason]));

@@ -60,8 +60,9 @@ impl Undeletion {
             let existing = admin.list_topics(/* include_internal */ true).await?;
             if existing.iter().any(|other| *other.name == *topic.name) {
                 let obstacle = format!(
-                    "a new topic {} exists; stop its clients so that auto.create.topics.enable does not recreate it, \
-                     and delete it. The brokers keep the old topic for five minutes",
+                    "a new topic {} exists, so the deleted one cannot be restored; stop its clients so that \
+                     auto.create.topics.enable does not recreate it, and delete it. The brokers keep the old topic for \
+                     five minutes",
                     topic.name
                 );
                 return Err(Error::Obstacles(vec![obstacle]));

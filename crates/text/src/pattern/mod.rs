@@ -249,7 +249,8 @@ impl Pattern {
         let linear = &self.0.linear;
         if linear.needs_backtracking && text.len() > LOOK_AROUND_TEXT_BYTES_MAX {
             let reason = format!(
-                "a backtracking pattern can match at most {LOOK_AROUND_TEXT_BYTES_MAX} bytes"
+                "a pattern that needs backtracking can only be applied to an input of at most \
+                 {LOOK_AROUND_TEXT_BYTES_MAX} bytes"
             );
             return Err(self.given_up(text, reason));
         }

@@ -94,7 +94,9 @@ impl Translator<'_> {
         while let Some(c) = self.reader.peek().filter(|c| *c != ')') {
             let start = self.out.text.len();
             if start > TRANSLATION_BYTES_MAX {
-                return Err(self.reader.error("The pattern has too many large classes"));
+                return Err(self
+                    .reader
+                    .error("The pattern has too many large character classes"));
             }
             if self.reader.eat('|') {
                 self.write("|");

@@ -129,7 +129,8 @@ impl Draft {
                 settings.insert(name.clone(), self.stored[name].clone());
             } else if value.contains(HIDDEN) {
                 return Err(Problem::invalid(format!(
-                    "Replace all of {HIDDEN} in {name} with the value."
+                    "{name} still contains {HIDDEN}, the placeholder for a hidden secret. Replace all of it with the \
+                     real value."
                 )));
             } else if !value.is_empty() {
                 settings.insert(name.clone(), value.clone());

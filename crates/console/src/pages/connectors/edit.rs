@@ -81,7 +81,7 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
     // A form says which stored settings it began with. A request without the form cannot show that they are
     // current.
     if !draft.is_posted || draft.is_outdated() {
-        let advice = "Reopen the form, because saving would overwrite that change.";
+        let advice = "Reopen the form, because saving now would overwrite the newer settings.";
         return Err(Problem::invalid(format!(
             "The settings have changed since you opened this form. {advice}"
         )));

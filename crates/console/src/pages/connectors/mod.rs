@@ -362,7 +362,7 @@ impl<'a> Connector<'a> {
         let other_way = if self.is_sink() || self.config[TOPIC_SCOPE].is_string() {
             String::new()
         } else {
-            format!(", or the setting {TOPIC_SCOPE} with topics that have no mask")
+            format!(", or setting the connector's {TOPIC_SCOPE} to topics without masking rules")
         };
         let shown = |message: &Value| {
             if !mask.is_empty() {

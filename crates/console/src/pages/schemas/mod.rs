@@ -217,7 +217,7 @@ impl Registry {
             matches!(*segment, "" | "." | "..") || segment.contains(char::is_control)
         }) {
             return Err(Problem::invalid(
-                "The registry's REST API cannot represent this name in a URL.",
+                "This name cannot be used in a URL of the schema registry's REST API.",
             ));
         }
         patiently(self.0.request(method, path, query, body))

@@ -32,10 +32,13 @@ const LEVELS: [(&str, &str); 7] = [
         "FORWARD_TRANSITIVE",
         "All earlier schemas can read data written with a new one.",
     ),
-    ("FULL", "Backward and forward, against the latest schema."),
+    (
+        "FULL",
+        "A new schema must be backward and forward compatible with the latest one.",
+    ),
     (
         "FULL_TRANSITIVE",
-        "Backward and forward, against all earlier schemas.",
+        "A new schema must be backward and forward compatible with all earlier ones.",
     ),
     ("NONE", "Nothing is checked."),
 ];

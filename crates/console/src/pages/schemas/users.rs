@@ -53,7 +53,8 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
         Long("Read by groups"),
         Long("Connectors"),
     ];
-    let no_topic = "Topics match by the subject names TOPIC-key, TOPIC-value and TOPIC-RECORD, or by association.";
+    let no_topic = "A topic is listed here if the subject is named TOPIC-key, TOPIC-value or TOPIC-RECORD, or if the \
+        registry has an association between the two.";
 
     let (referrers, is_complete) = referrers(subject).await?;
     let referring = referrers

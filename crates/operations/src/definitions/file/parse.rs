@@ -101,7 +101,9 @@ impl File {
         if let Some(node) = rules
             && !definitions.topic_rules().is_empty()
         {
-            return Err(node.error("topic rules are also defined under brokers; move those here"));
+            return Err(node.error(
+                "topic rules are also defined under brokers; move those into the topic-rules section",
+            ));
         }
         Ok(Self {
             topic_rules: rules.map(|node| topic_rules::read(node)).transpose()?,
@@ -381,7 +383,7 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
 
         if quota.entity.is_empty() {
             return Err(item.error(
-                "a quota needs user, client-id or ip, or one of them as default-user: true",
+                "a quota needs user, client-id or ip, or a default entity such as default-user: true",
             ));
         }
         if let Some(earlier) = quotas.insert(quota.to_entity(), quota) {
@@ -454,7 +456,11 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
                 name.rsplit('.').next(),
             )
         }
-        _ => return Err(node.error("a version needs exactly one of schema (the text) and file")),
+        _ => {
+            return Err(node.error(
+                "a schema version needs exactly one of the keys schema (the schema's text) and file",
+            ));
+        }
     };
 
     let named_type = fields.get("type").map(|node| node.text()).transpose()?;
@@ -492,7 +498,7 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
     };
 
     if version.version.is_none() && (version.id.is_some() || version.is_deleted) {
-        Err(node.error("id and deleted require a version number"))
+        Err(node.error("the keys id and deleted require a version number"))
     } else {
         Ok(version)
     }

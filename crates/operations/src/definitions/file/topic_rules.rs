@@ -28,7 +28,7 @@ fn clauses(rule: &str, node: &Node) -> Result<Settings> {
         for (name, value) in settings.entries()? {
             if FIELDS.contains(&name.as_str()) {
                 return Err(value.error(format!(
-                    "{name} is not a topic setting; put it at the same level as settings"
+                    "{name} is not a topic setting; move it out of settings, directly under the rule"
                 )));
             }
             fields.insert(name.as_str(), value);
