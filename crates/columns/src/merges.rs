@@ -93,8 +93,9 @@ impl Merges {
 
         if let Some(other) = other {
             let message = format!(
-                "{other} and {own} both go to {table}, where rows with the same key overwrite each other. Give each \
-                 its own name, such as ${{schema}}_${{table}}, and read them again; or set {ENABLED}=true"
+                "the topics {other} and {own} both go to {table}, where rows with the same key overwrite each other. \
+                 Give each topic its own table, with a name such as ${{schema}}_${{table}}, and consume the topics \
+                 again; or set {ENABLED}=true"
             );
             context
                 .warnings()

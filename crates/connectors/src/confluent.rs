@@ -140,7 +140,7 @@ pub(crate) const S3_SINK: &[NameRule] = &[
             "s3.credentials.provider.sts.endpoint",
         ],
         Misleads,
-        "it needs Confluent's AwsAssumeRoleCredentialsProvider as s3.credentials.provider.class",
+        "the setting applies only if s3.credentials.provider.class is Confluent's AwsAssumeRoleCredentialsProvider",
     )
     .unless(|_, settings| {
         settings

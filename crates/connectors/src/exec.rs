@@ -139,11 +139,11 @@ impl ExecSource {
             return Ok(Some(record));
         };
 
-        let cursor = record
-            .value
-            .value
-            .field(field)
-            .ok_or_else(|| Error::data(format!("its offset.field {field} is missing")))?;
+        let cursor = record.value.value.field(field).ok_or_else(|| {
+            Error::data(format!(
+                "the line has no field {field}, which offset.field specifies"
+            ))
+        })?;
         self.cursor = json::to_unquoted(cursor);
         Ok(Some(record.at(
             partition(),

@@ -180,7 +180,7 @@ impl RedisSink {
             key = key.replace(
                 "${key}",
                 &key_text(record)
-                    .ok_or_else(|| Error::data("it has no key, which redis.key needs"))?,
+                    .ok_or_else(|| Error::data("the record has no key, which redis.key needs"))?,
             );
         }
         Ok(key)
@@ -272,7 +272,7 @@ impl RedisSink {
             Err(error) if has_code(&error, &["WRONGTYPE"]) => {
                 self.checks_types = true;
                 return Err(Error::data(format!(
-                    "its Redis key already holds a value of another type: {error}"
+                    "the record's Redis key already holds a value of another type: {error}"
                 )));
             }
             Err(error) if has_code(&error, &FINAL_CODES) => return Err(error).context(failed),

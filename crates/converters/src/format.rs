@@ -74,7 +74,8 @@ impl Source {
 }
 
 /// The problem of a [`Source`] in another language.
-pub(crate) const OTHER_TYPE: &str = "the schema has a different schema type";
+pub(crate) const OTHER_TYPE: &str =
+    "the schema's type (Avro, Protobuf or JSON Schema) does not match the converter";
 
 /// Returns a function that puts the name of a field before a problem.
 pub(crate) fn within(name: &str) -> impl Fn(String) -> String {

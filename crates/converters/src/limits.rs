@@ -46,7 +46,9 @@ impl Budget {
     pub(crate) fn enter(&mut self) -> Result<(), String> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(format!("it is nested more than {DEPTH_MAX} deep"));
+            return Err(format!(
+                "the data or its schema is nested more than {DEPTH_MAX} levels deep"
+            ));
         }
         self.spend(self.step)
     }
@@ -59,7 +61,7 @@ impl Budget {
         self.left = self
             .left
             .checked_sub(cost)
-            .ok_or("it is too large when expanded")?;
+            .ok_or("the data or its schema is too large when expanded in memory")?;
         Ok(())
     }
 }

@@ -116,8 +116,11 @@ impl Registry {
         // layout.
         let own = Schema::new(self.schema_type.clone(), &described.text);
         let parsed = Parsed::new(&own, &[]).and_then(|parsed| parsed.validate().map(|()| parsed));
-        let parsed =
-            parsed.map_err(|problem| Error::new(format!("its schema is not valid: {problem}")))?;
+        let parsed = parsed.map_err(|problem| {
+            Error::new(format!(
+                "the schema derived from the record is not valid: {problem}"
+            ))
+        })?;
         let own = Schema {
             text: parsed.text(),
             ..own
@@ -193,7 +196,8 @@ impl Registry {
                 code: SCHEMA_NOT_FOUND,
                 ..
             }) => {
-                let problem = format!("it refers to schema {id}, which the registry does not have");
+                let problem =
+                    format!("the record refers to schema {id}, which the registry does not have");
                 if !is_proven {
                     self.check_knows(known.as_deref(), &problem).await?;
                 }
@@ -303,22 +307,23 @@ impl Registry {
     ) -> Result<Source, Error> {
         if schema.schema_type != self.schema_type {
             return Err(foreign(format!(
-                "its schema has the type {}, not {}",
+                "the registered schema has the type {}, not {}",
                 schema.schema_type, self.schema_type
             )));
         }
         // Such rules encrypt fields. Without them, secrets would be written in the clear.
         if has_rules(schema, "domainRules") || has_rules(schema, "encodingRules") {
             return Err(Error::new(
-                "its schema has a rule set, which these converters cannot run",
+                "the registered schema has a rule set, which these converters cannot run",
             ));
         }
 
         let imports = self.call(|| self.client.imports(subject, schema)).await;
         let imports = imports.map_err(|failure| failed("a reference of its schema", &failure))?;
         let parsed = Parsed::new(schema, &imports);
-        let parsed = parsed
-            .map_err(|problem| Error::new(format!("its schema cannot be used: {problem}")))?;
+        let parsed = parsed.map_err(|problem| {
+            Error::new(format!("the registered schema cannot be used: {problem}"))
+        })?;
         Ok(Source {
             text: schema.text.clone(),
             imports,
@@ -358,7 +363,7 @@ impl Registry {
         Error::new(match self.naming.as_str() {
             "NONE" => "no subject is associated with the topic".to_owned(),
             _ => format!(
-                "{}.subject.name.strategy needs a record with a name",
+                "{}.subject.name.strategy needs a record with a name, but the record's schema has none",
                 self.part
             ),
         })

@@ -357,8 +357,8 @@ impl<'a, F: RecordFilter> Plan<'a, F> {
         }
         if let count @ 1.. = self.schemas.unknown_count() {
             (self.notify)(&format!(
-                "keys and values that seem to reference a schema which is not in the source's registry, or which \
-                 they do not match, were copied unchanged: {count}"
+                "some keys or values were copied unchanged, because they seem to reference a schema that is not in \
+                 the source's registry or that does not match their data: {count}"
             ));
         }
         Ok(())

@@ -217,7 +217,8 @@ impl Target {
             match Placement::sample(&destination.admin, existing).await {
                 Ok(placement) => self.placement = Some(placement),
                 Err(error) => self.differences.push(format!(
-                    "cannot check that copied keys go to the partitions in which {name} has them: {error}"
+                    "cannot check that the copy writes each key to the partition of {name} that already has that key: \
+                     {error}"
                 )),
             }
         }

@@ -144,10 +144,13 @@ fn a_mask_that_cannot_be_applied_is_an_error() {
         ],
         "unmasked",
     );
-    says(&[("column.mask.with.3.char", ".*card")], "is none of");
+    says(
+        &[("column.mask.with.3.char", ".*card")],
+        "not a valid masking",
+    );
     says(
         &[("column.mask.hash.MD2.with.salt.x", ".*card")],
-        "is none of",
+        "not a valid masking",
     );
 }
 

@@ -48,7 +48,7 @@ impl Connection {
     ) -> Result<RawDocumentBuf, Failure> {
         command.append(cstr!("$db"), database);
         if command.as_bytes().len() > MONGODB_COMMAND_BYTES_MAX {
-            return Err(Error::data("it is larger than MongoDB's limit of 16 MiB").into());
+            return Err(Error::data("the request is larger than MongoDB's limit of 16 MiB").into());
         }
 
         let lost = format!("the connection to MongoDB at {} failed", self.name);

@@ -37,7 +37,7 @@ pub(super) fn read(text: &str) -> Result<Bson, Error> {
     };
     if json::with_long_numbers_quoted(text.as_bytes()).len() != text.len() {
         return Err(Error::data(
-            "it has a number that neither a double nor 64 bits hold; write it as $numberDecimal",
+            "the JSON has a number that fits neither a double nor a 64-bit integer; write it as $numberDecimal",
         ));
     }
 
@@ -71,7 +71,7 @@ fn decode_fields(fields: &RawDocument, depth: usize) -> Result<Document, Error> 
         let (name, value) = field.map_err(malformed)?;
         if MARKERS.contains(&name.as_str()) {
             return Err(Error::data(format!(
-                "it has a field {name}, which Extended JSON cannot express"
+                "the document has a field {name}, which Extended JSON reserves as a type marker"
             )));
         }
 
@@ -88,7 +88,7 @@ fn decode_fields(fields: &RawDocument, depth: usize) -> Result<Document, Error> 
 pub(super) fn check_depth(depth: usize) -> Result<(), Error> {
     if depth > MONGODB_DEPTH_MAX {
         Err(Error::data(format!(
-            "it is nested deeper than {MONGODB_DEPTH_MAX} levels"
+            "the document is nested deeper than {MONGODB_DEPTH_MAX} levels"
         )))
     } else {
         Ok(())
@@ -96,7 +96,7 @@ pub(super) fn check_depth(depth: usize) -> Result<(), Error> {
 }
 
 pub(super) fn twice(name: &str) -> Error {
-    Error::data(format!("it has the field {name} twice"))
+    Error::data(format!("the document has the field {name} twice"))
 }
 
 pub(super) fn malformed(error: bson::error::Error) -> Error {

@@ -164,7 +164,11 @@ impl JavaJson {
             (RawBsonRef::MinKey, _) => "{\"$minKey\": 1}".to_owned(),
             (RawBsonRef::MaxKey, _) => "{\"$maxKey\": 1}".to_owned(),
             (RawBsonRef::Undefined, _) => "{\"$undefined\": true}".to_owned(),
-            _ => return Err(Error::data("it has a value of the obsolete type DBPointer")),
+            _ => {
+                return Err(Error::data(
+                    "the document has a value of the obsolete type DBPointer",
+                ));
+            }
         })
     }
 }
@@ -188,7 +192,7 @@ fn date(ms: i64) -> Result<String, Error> {
         .checked_add(jiff::SignedDuration::from_millis(ms));
     let time = time.ok().filter(|time| time.year() >= 0);
     time.map(|time| format!("{time}Z"))
-        .ok_or_else(|| Error::data("it has a date outside the years 0 to 9999"))
+        .ok_or_else(|| Error::data("the document has a date outside the years 0 to 9999"))
 }
 
 fn quoted(text: &str) -> String {

@@ -45,7 +45,7 @@ impl Login {
                     error
                 } else {
                     Error::new(format!(
-                        "cannot log in as {} of the database {}",
+                        "cannot log in as {} with the authentication database {}",
                         self.user, self.database
                     ))
                     .caused_by(error)
@@ -110,8 +110,9 @@ impl Login {
             ))));
         }
         // The library's error would quote a character of the password.
-        let prepared = stringprep::saslprep(&self.password)
-            .map_err(|_| "SASLprep forbids one of its characters");
+        let prepared = stringprep::saslprep(&self.password).map_err(
+            |_| "it contains a character that SCRAM authentication (SASLprep) does not allow",
+        );
         Ok(prepared
             .context("the password cannot be used")?
             .into_owned())

@@ -144,9 +144,11 @@ impl Timestamps {
                     .collect::<Result<_, _>>()?,
             ),
             Value::Map(_) | Value::Struct(_) => {
-                let fields = field
-                    .fields()
-                    .ok_or_else(|| Error::data("it is a map whose keys are not strings"))?;
+                let fields = field.fields().ok_or_else(|| {
+                    Error::data(
+                        "a map whose keys are not strings cannot be stored as a MongoDB document",
+                    )
+                })?;
                 Bson::Document(self.document(fields)?)
             }
         })
@@ -156,7 +158,7 @@ impl Timestamps {
 fn decimal(text: &str) -> Result<Bson, Error> {
     let refused = |_| {
         Error::data(format!(
-            "{text:.60} does not fit the 34 digits of Decimal128; make it text with the transform Cast"
+            "{text:.60} does not fit the 34 digits of Decimal128; convert it to a string with the transform Cast"
         ))
     };
     text.parse().map(Bson::Decimal128).map_err(refused)

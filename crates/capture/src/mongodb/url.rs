@@ -63,8 +63,11 @@ impl Url {
         let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
         let (login, hosts) = authority.split_once('@').unwrap_or(("", authority));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let malformed =
-            || wrong("has a malformed host; a password needs %XX in place of : / ? @ and %");
+        let malformed = || {
+            wrong(
+                "has a malformed host; in a password, the characters : / ? @ and % must be percent-encoded as %XX",
+            )
+        };
         // An unescaped `/` or `?` in a password moves the `@` into the database or the query. Parts of the password
         // would then be read as a host or an option, and be shown in errors.
         if database.contains('@')
@@ -77,7 +80,7 @@ impl Url {
         let origin = format!("{scheme}://{hosts}");
         if is_srv && hosts.contains([',', ':']) {
             return Err(wrong(
-                "must have one name without a port after mongodb+srv://",
+                "must have exactly one host name, without a port, after mongodb+srv://",
             ));
         }
 

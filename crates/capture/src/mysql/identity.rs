@@ -15,10 +15,9 @@ use super::position::Position;
 use super::wire::literal;
 
 const RESTORED: &str = "which can happen after a restore or a reset";
-pub(super) const ANONYMOUS: &str = "gtid_mode was not ON for some transactions after the stored offset, and the server \
-    does not send them while it is. To continue without a gap, run `SET GLOBAL gtid_mode = ON_PERMISSIVE;`, restart \
-    the \
-    task, and set it to ON again once the task has caught up";
+pub(super) const ANONYMOUS: &str = "gtid_mode was not ON for some transactions after the stored offset, and the \
+    server does not send such transactions while gtid_mode is ON. To continue without a gap, run \
+    `SET GLOBAL gtid_mode = ON_PERMISSIVE;`, restart the task, and set it to ON again once the task has caught up";
 
 /// Converts the position into one of this server. Returns the reason if changes are lost.
 pub(super) async fn adopt(

@@ -268,7 +268,8 @@ impl Capture {
         let topic = self.common.topic(&name.0, &name.1);
         topics.claim(&topic, &dotted(name)).map_err(|TopicConflict { owner }| {
             Error::data(format!(
-                "it would share the topic {topic} with {owner}, so it needs a connector with another topic.prefix"
+                "the table would share the topic {topic} with {owner}, so it needs a separate connector with another \
+                 topic.prefix"
             ))
         })
     }

@@ -230,7 +230,7 @@ impl Table {
         };
         match self.columns.iter().enumerate().find(is_missing) {
             Some((_, column)) => Err(Error::data(format!(
-                "its snapshot query omits the column {}",
+                "the table's snapshot query omits the column {}",
                 column.converter.column.name
             ))),
             None => Ok(places),

@@ -101,7 +101,7 @@ impl Check<'_> {
 
         if row.text(0) != "logical" {
             let problem = Problem::error(format!(
-                "wal_level is {}, and change capture needs logical",
+                "wal_level is {}, and change capture needs wal_level=logical",
                 row.text(0)
             ));
             self.problems

@@ -359,7 +359,7 @@ impl<'c> Table<'c> {
         let is_key = self.events.key_columns().contains(&index);
         if is_tolerant && !is_key {
             let message = format!(
-                "values of {column} that its schema cannot express were sent as null; set {setting}"
+                "values of {column} that its Connect schema cannot represent were sent as null; set {setting}"
             );
             self.capture.warnings.set(&column, &message);
             return Ok(Value::Null);

@@ -279,7 +279,7 @@ fn note_tables(
         .iter()
         .filter(|((schema, table), _)| capture.includes(schema, table).unwrap_or(true));
     let tables = captured.map(|(name, chosen)| {
-        let replaced = || "it was replaced, or has left the publication".to_owned();
+        let replaced = || "the table was replaced, or has left the publication".to_owned();
         // A table's changes are not sent after one that could not be sent, or once the table is lost.
         let stop = identity
             .stopped

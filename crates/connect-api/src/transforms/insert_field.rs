@@ -37,7 +37,7 @@ impl PartTransform for InsertField {
     fn config() -> ConfigDef {
         let field = |(name, _, content)| {
             Setting::string(name).optional().doc(format!(
-                "Field for {content}. A name that ends in ! is required."
+                "Name of the field that receives {content}. Append ! to the name to make the field required."
             ))
         };
         let fields = SOURCES

@@ -10,7 +10,7 @@ use crate::config::Settings;
 const SIGNALS: &str = "signal.consumer.";
 const LOGIN: &str = "sasl.jaas.config";
 const PROTOCOL: &str = "security.protocol";
-const EXPOSES: &str = "it could expose the worker's credentials or files";
+const EXPOSES: &str = "the setting could expose the worker's credentials or files";
 
 /// Client settings that change neither where the worker's login is sent, nor which files or resources are used.
 const HARMLESS: &[&str] = &[
@@ -68,7 +68,9 @@ pub(crate) fn danger(name: &str, value: &str, settings: &Settings) -> Option<&'s
     match own {
         // Another login is harmless, since the connector's topics are checked all the same.
         LOGIN if is_only_a_login(value) => None,
-        LOGIN => Some("it is not a login module that uses only a password or a client secret"),
+        LOGIN => Some(
+            "the JAAS configuration is not a login module that uses only a password or a client secret",
+        ),
         _ => (!HARMLESS.contains(&own)).then_some(EXPOSES),
     }
 }

@@ -110,7 +110,7 @@ pub(crate) fn reach(
         // Any other URL may name a folder of the machine.
         "object-sink" if !text("store.url").starts_with("s3://") => Some(Reach {
             setting: "store.url",
-            reason: "it does not specify a bucket",
+            reason: "the URL does not specify an S3 bucket, so it may refer to the worker's local files",
         }),
         "object-sink" | "io.confluent.connect.s3.S3SinkConnector" => {
             (!has_own_keys).then_some(Reach {
@@ -136,7 +136,7 @@ fn reach_of_sql(url: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -
     else {
         return Some(Reach {
             setting: URL,
-            reason: "it refers to a file or a socket, or not to a PostgreSQL or MySQL server",
+            reason: "the URL refers to a file or a socket, or to something other than a PostgreSQL or MySQL server",
         });
     };
 

@@ -22,9 +22,9 @@ impl ExposedSetting {
     /// Returns the refusal, which does not show the variable's value.
     pub(crate) fn message(&self) -> String {
         format!(
-            "The variable in {} has a value that requires additional permissions, because {}. Correct that value, or \
-             write it into the connector's settings. If only administrators can change such values, give the workers \
-             {TRUSTS_VARIABLES}=true",
+            "The config provider variable in {} has a value that requires additional permissions, because {}. Correct \
+             that value, or write it into the connector's settings. If only administrators can change such values, \
+             give the workers {TRUSTS_VARIABLES}=true",
             self.setting, self.reason
         )
     }

@@ -151,7 +151,12 @@ impl Herder {
         ] {
             let labels = [labels, &[("connector", connector), (name, value)]].concat();
             let name = format!("kafka_connect_connector_{name}");
-            samples.gauge(&name, "Always 1; the value is in a label.", &labels, 1.0);
+            samples.gauge(
+                &name,
+                "Connector information, given in the labels; the value is always 1.",
+                &labels,
+                1.0,
+            );
         }
     }
 

@@ -445,7 +445,7 @@ impl From<NoCaller> for Refusal {
 /// Names the right that a caller with a grant on all topics lacks.
 pub(crate) fn by_name(operation: AclOperation, connector: &str) -> String {
     format!(
-        "{} on the topic resource '{}' by its name or a prefix, not by '*'",
+        "{} on the topic resource '{}', granted by its name or a prefix, not by '*'",
         operation.name(),
         resource(connector)
     )

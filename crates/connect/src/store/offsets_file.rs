@@ -35,8 +35,9 @@ impl OffsetsFile {
     pub(super) fn open(path: &Path) -> Result<(Self, Vec<StoreRecord>), Error> {
         let path = std::path::absolute(path)?;
         let lock = File::create(path.with_added_extension("lock"))?;
-        lock.try_lock()
-            .context("it is in use by another worker; set offset.storage.file.filename")?;
+        lock.try_lock().context(
+            "the offsets file is in use by another worker; set offset.storage.file.filename",
+        )?;
 
         let bytes = if path.try_exists()? {
             fs::read(&path)?
@@ -50,7 +51,7 @@ impl OffsetsFile {
         };
         let damaged = || {
             Error::new(
-                "it is damaged; restore it, or delete it to read all sources from their start",
+                "the offsets file is damaged; restore it, or delete it to read all sources from their start",
             )
         };
         Ok((Self { path, lock }, entries.ok_or_else(damaged)?))

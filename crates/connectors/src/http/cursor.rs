@@ -74,7 +74,7 @@ impl Cursor {
         };
         let last_cursor = self.of(last).ok_or_else(|| {
             Error::data(format!(
-                "an item has nothing at offset.pointer {}",
+                "an item in the response has no value at offset.pointer {}",
                 self.pointer
             ))
         })?;

@@ -152,7 +152,7 @@ impl Layout for Confluent {
             Ok(None)
         } else {
             Err(Error::data(
-                "it is a tombstone; set behavior.on.null.values=ignore",
+                "the record is a tombstone; set behavior.on.null.values=ignore",
             ))
         }
     }
@@ -264,7 +264,8 @@ fn format(config: &Config) -> Result<Format, Error> {
         }
         _ => {
             return Err(Error::config(
-                "format.class must be one of the four in io.confluent.connect.s3.format, and this build must have that format",
+                "format.class must be JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat from \
+                 io.confluent.connect.s3.format, and this build of Klamm must include that format",
             ));
         }
     };

@@ -100,7 +100,7 @@ impl Folders {
             .or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
         ms.ok_or_else(|| {
             Error::data(format!(
-                "its field {path} is not a timestamp, an ISO 8601 string or milliseconds"
+                "the record's field {path} is not a timestamp, an ISO 8601 string or milliseconds"
             ))
         })
     }
@@ -110,7 +110,7 @@ pub(super) fn joined(names: &[String]) -> Result<String, Error> {
     let folder = names.join("/");
     if folder.len() > FOLDER_BYTES_MAX || names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
         return Err(Error::data(
-            "the fields that partition it are too long for a directory name",
+            "the values of the record's partitioning fields are too long for a directory name",
         ));
     }
     Ok(folder)

@@ -112,7 +112,7 @@ impl Format {
             (Encoding::Lines { .. }, Value::Bytes(bytes)) => bytes.clone(),
             (Encoding::Lines { .. }, _) => {
                 return Err(Error::data(
-                    "its value is not a byte array; use ByteArrayConverter",
+                    "the record's value is not a byte array; use ByteArrayConverter",
                 ));
             }
             #[cfg(any(feature = "avro", feature = "parquet"))]

@@ -162,8 +162,9 @@ impl Partitioner {
             } => {
                 let ms = *time_ms.insert(clock.read(record)?);
                 let local_us = ms.checked_mul(1000).and_then(|us| zone.local(us));
-                let local_ms =
-                    local_us.ok_or_else(|| Error::data("its timestamp is out of range"))? / 1000;
+                let local_ms = local_us
+                    .ok_or_else(|| Error::data("the record's timestamp is out of range"))?
+                    / 1000;
                 // The folder is named after the start of the record's period, in local time. The division rounds a
                 // time before 1970 up, as Confluent's `TimeBasedPartitioner` does.
                 names.extend(
@@ -210,7 +211,7 @@ impl Clock {
                 let ms = ms.or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
                 ms.ok_or_else(|| {
                     Error::data(format!(
-                        "its field {path} is not a timestamp, an ISO 8601 string or milliseconds"
+                        "the record's field {path} is not a timestamp, an ISO 8601 string or milliseconds"
                     ))
                 })
             }
@@ -227,7 +228,7 @@ fn field_text(record: &SinkRecord, path: &str) -> Result<String, Error> {
             Ok(json::to_unquoted(value))
         }
         _ => Err(Error::data(format!(
-            "its field {path} is not a string, integer or boolean"
+            "the record's field {path} is not a string, integer or boolean"
         ))),
     }
 }

@@ -96,8 +96,9 @@ impl Schemas {
                 // dot.
                 for column in fitting::fit(&mut merged, draft) {
                     let message = format!(
-                        "{topic}{column} holds the values that do not fit their field's type in earlier files; a \
-                         reader finds that column if it merges the schemas of all files"
+                        "the additional column {topic}{column} holds the values that do not fit the type that their \
+                         field has in earlier files; to see that column, configure readers to merge the schemas of \
+                         all files"
                     );
                     self.context
                         .warnings()

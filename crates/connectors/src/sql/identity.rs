@@ -85,9 +85,9 @@ impl Identity {
             if field.as_str() != Some(SERVER) || !is_ancestor(stored) {
                 let [field, stored, found] = [field, stored, found].map(json::to_unquoted);
                 return Err(Error::halt(format!(
-                    "the offset of {name} has {field} {stored}, but the task finds {found}, so it could skip rows. \
-                     Reset the offsets to read all rows again. If the table still has the same rows, set \
-                     {SETTING}=false until new ones are read"
+                    "the stored offset of {name} has {field} {stored}, but the current value is {found}, so the task \
+                     could skip rows. Reset the offsets to read all rows again. If the table still has the same rows, \
+                     set {SETTING}=false until new ones are read"
                 )));
             }
         }

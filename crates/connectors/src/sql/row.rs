@@ -217,7 +217,7 @@ impl Layout {
     fn key(&self, fields: &[(&str, Typed<'_>)]) -> Result<Vec<Cell>, Error> {
         let names: Vec<_> = match self.key_names.as_slice() {
             // A delete without a key would have no condition.
-            [] if fields.is_empty() => return Err(Error::data("its key has no fields")),
+            [] if fields.is_empty() => return Err(Error::data("the record's key has no fields")),
             [] => fields.iter().map(|(name, _)| *name).collect(),
             names => names.iter().map(String::as_str).collect(),
         };
@@ -228,7 +228,7 @@ impl Layout {
         {
             Some((_, field)) => self.cell(name, *field, true),
             None => Err(Error::data(format!(
-                "it has no value for the primary key column {name}; check {0}.mode and {0}.fields",
+                "the record has no value for the primary key column {name}; check {0}.mode and {0}.fields",
                 self.key_prefix
             ))),
         };
@@ -348,7 +348,7 @@ impl Layout {
                 .and_then(|us| jdbc.zone.local(us));
             let local = local.ok_or_else(|| {
                 Error::data(format!(
-                    "its field {} has no time in db.timezone",
+                    "the timestamp in the record's field {} cannot be converted to the time zone in db.timezone",
                     cell.name
                 ))
             })?;

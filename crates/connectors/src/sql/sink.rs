@@ -353,7 +353,7 @@ impl SqlSink {
             // Only under Confluent's class name is such a delete an error.
             Change::Delete if !self.deletes && self.layout.jdbc.is_some() && self.debezium.is_none() => {
                 return Err(Error::data(
-                    "it is a delete; set delete.enabled=true, or filter such records out",
+                    "the record is a delete; set delete.enabled=true, or filter such records out",
                 ));
             }
             _ if !self.deletes => self.context.warnings().set(
@@ -620,7 +620,7 @@ impl SqlSink {
             columns.push(format!("{} {column_type}", dialect.name(&cell.name)));
         }
         if cells.is_empty() {
-            return Err(Error::data("its value has no fields"));
+            return Err(Error::data("the record's value has no fields"));
         }
         if columns.is_empty() {
             return Ok(());

@@ -26,12 +26,12 @@ impl Expansion {
     /// `name` becomes the name of the struct. The error says why no schema fits the text.
     pub(super) fn expand(&self, name: &str, text: &str) -> Result<SchemaAndValue, &'static str> {
         if !text.starts_with(['{', '[']) {
-            return Err("it is neither an object nor an array");
+            return Err("the JSON is neither an object nor an array");
         }
         let tree = json::from_slice(text.as_bytes()).map_err(|_| "it is not valid JSON")?;
         let schema = self
             .schema(name, &self.shape(&tree)?)?
-            .ok_or("it is an empty array")?;
+            .ok_or("the JSON is an empty array")?;
         let value = self.fill(&schema, tree);
         Ok(SchemaAndValue::new(schema, value))
     }
@@ -53,7 +53,9 @@ impl Expansion {
                     if self.names != Adjustment::None
                         && fields.iter().any(|(known, _)| *known == name)
                     {
-                        return Err("two of its names are equal after field.name.adjustment.mode");
+                        return Err(
+                            "two field names in the JSON are equal after field.name.adjustment.mode is applied",
+                        );
                     }
                     fields.push((name, self.shape(member)?));
                 }
@@ -73,7 +75,7 @@ impl Expansion {
                 .then(|| Schema::array(Schema::string().optional())),
             Shape::Array(Some(item)) => Some(Schema::array(
                 self.schema(name, item)?
-                    .ok_or("it contains an array whose item type cannot be inferred")?,
+                    .ok_or("the JSON contains an array whose item type cannot be inferred")?,
             )),
             Shape::Object(fields) => {
                 let mut schema = Schema::structure().named(name);
@@ -137,6 +139,6 @@ fn merge(left: Shape, right: Shape) -> Result<Shape, &'static str> {
             Shape::Object(fields)
         }
         (left, right) if left == right => left,
-        _ => return Err("an array in it has items of different types"),
+        _ => return Err("an array in the JSON has items of different types"),
     })
 }

@@ -90,7 +90,7 @@ fn rules(config: &Config, setting: &str) -> Result<Vec<Rule>, Error> {
             return Err(Error::invalid_value(
                 setting,
                 &item,
-                "write source:TABLE or topic:TOPIC, with :FIELD or without",
+                "write source:TABLE or topic:TOPIC, optionally followed by :FIELD",
             ));
         }
         rules.push(Rule {

@@ -58,7 +58,7 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         Value::Map(_) => 8,
         _ => {
             return Err(mismatch(
-                "a primitive, array or map, which needs no schema",
+                "a primitive, array or map, since the value has no schema",
                 value,
             ));
         }

@@ -76,7 +76,9 @@ impl Encoder<'_> {
                     index => index,
                 };
                 self.out.put_long(
-                    index.ok_or_else(|| format!("it is not a symbol of {}", of.name))? as i64,
+                    index.ok_or_else(|| {
+                        format!("the value is not a symbol of the enum {}", of.name)
+                    })? as i64,
                 );
             }
             (Kind::Array(of), Value::Array(items)) => {

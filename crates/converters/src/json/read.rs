@@ -226,7 +226,7 @@ impl Decoder<'_> {
                 return Ok(union_of(schema, index, value));
             }
         }
-        Err("it matches none of the alternatives".to_owned())
+        Err("the value matches none of the alternatives in its union schema".to_owned())
     }
 
     fn contradicts(&self, alternative: &Schema, members: &Members<'_>) -> bool {

@@ -35,8 +35,8 @@ pub(super) fn schema(
     let message = describer.message(name, schema)?;
     if let Some(field) = describer.nullable {
         tracing::warn!(
-            "Protobuf cannot tell null from zero or empty in {full_name}, first in its field {field}; \
-             optional.for.nullables=true keeps them apart"
+            "Protobuf cannot tell null from zero or empty in the optional fields of {full_name}, such as {field}; set \
+             optional.for.nullables=true to preserve nulls"
         );
     }
 

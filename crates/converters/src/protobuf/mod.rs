@@ -235,7 +235,7 @@ impl Format for ProtobufFormat {
 
     fn read(&self, reader: &Reader, mut bytes: &[u8]) -> Result<SchemaAndValue, String> {
         let named = take_message(&reader.written, &mut bytes)
-            .ok_or("its message indexes do not match any message in the schema")?;
+            .ok_or("the record's message indexes do not match any message in the schema")?;
         let interpreted = reader.interpreted(self, named.full_name())?;
 
         // The only message of the latest version may be a renamed one, but it cannot stand for several.

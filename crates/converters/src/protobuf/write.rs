@@ -201,9 +201,9 @@ fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         (Kind::Float, _) => out.extend(values::float(value)?.to_le_bytes()),
         (Kind::Double, _) => out.extend(values::double(value)?.to_le_bytes()),
         (Kind::Enum(symbols), Value::String(name)) => {
-            let symbol = symbols
-                .get_value_by_name(name)
-                .ok_or_else(|| format!("it is not a value of {}", symbols.name()))?;
+            let symbol = symbols.get_value_by_name(name).ok_or_else(|| {
+                format!("the string is not a value of the enum {}", symbols.name())
+            })?;
             encode_varint(i64::from(symbol.number()) as u64, out);
         }
         (Kind::Int32 | Kind::Enum(_), _) => {

@@ -39,7 +39,7 @@ pub(super) fn read<T>(
         records.push(
             Record::of(datum)
                 .and_then(&parse)
-                .ok_or("one of its records lacks a required field")?,
+                .ok_or("a record in the Avro file lacks a required field")?,
         );
         Ok(())
     });

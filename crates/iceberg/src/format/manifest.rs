@@ -307,7 +307,7 @@ pub(crate) fn decode(file: &[u8], manifest: &Manifest) -> Result<Vec<Entry>, Err
     // A file that is cut between two blocks is valid Avro, and the upkeep would remove the files that it lacks.
     if (entries.len() as i128) < manifest.files.into_iter().map(i128::from).sum() {
         return Err(Error::new(
-            "it has fewer entries than its manifest list says",
+            "the manifest file has fewer entries than its manifest list says",
         ));
     }
     Ok(entries)

@@ -182,9 +182,10 @@ impl<'w> StructWriter<'w> {
         let before = self.out.len();
         let mut rescued = None;
         if Some(field.id) == self.shape.rescue_id {
-            return Err(
-                Misfit::new("its name is reserved for the column in rescue.column").in_field(name),
-            );
+            return Err(Misfit::new(
+                "the field's name is reserved for the column in rescue.column",
+            )
+            .in_field(name));
         }
 
         row::begin_field(field.id, self.out);
@@ -276,7 +277,8 @@ impl<'w> StructWriter<'w> {
 
         match self.fields.iter().enumerate().find(is_missing) {
             Some((_, field)) => {
-                Err(Misfit::new("it is null, and its column is required").in_field(&field.name))
+                Err(Misfit::new("the value is null, but its column is required")
+                    .in_field(&field.name))
             }
             None => Ok(self.has_unchanged),
         }

@@ -347,8 +347,8 @@ impl Feed {
         }
 
         message += &format!(
-            ". Its schema needs {}; klamm table rebuild {} applies that, unless the columns setting declares other \
-             types",
+            ". To hold this record, the table's schema needs {}; klamm table rebuild {} applies that, unless the \
+             columns setting declares other types",
             outgrown::declarations(&needs),
             self.target.topic
         );
@@ -416,7 +416,7 @@ impl Feed {
             let table = &self.target.name;
             let column = self.settings.declared.rescue.as_deref().unwrap_or_default();
             let message = format!(
-                "the table {table} has values in its column {column} that did not fit their own columns, such as for \
+                "the table {table} has values in its column {column} that did not fit their own columns, for example: \
                  {reason}"
             );
             self.context

@@ -165,7 +165,8 @@ impl Resume {
             String::new()
         } else {
             format!(
-                ". If a converter or a transform dropped this record before, set it to {}",
+                ". If instead a converter or a transform dropped this record when it was first read, set the \
+                 connector's offset to {}",
                 check.next
             )
         };
@@ -198,9 +199,9 @@ pub(super) async fn check_epochs(
             && offset >= end
         {
             return Err(Error::halt(format!(
-                "{partition} has lost the offsets {end} to {offset}, which the table has: its log was truncated, \
-                 and other \
-                 records get these offsets. Run klamm table rebuild {}; or stop the connector and set its offset to {end}",
+                "{partition} has lost the offsets {end} to {offset}, which the table has: its log was truncated, and \
+                 new records reuse these offsets. Run klamm table rebuild {}; or stop the connector and set its \
+                 offset to {end}",
                 partition.topic
             )));
         }

@@ -192,7 +192,7 @@ impl Rows {
         }
 
         let end = u32::try_from(self.batch.bytes.len())
-            .map_err(|_| Error::new("a batch has more than 4 GiB; lower buffer.bytes"))?;
+            .map_err(|_| Error::new("a batch of rows exceeds 4 GiB; lower buffer.bytes"))?;
         self.batch.rows.push(Row {
             place: start as u32..end,
             is_delete: change.is_delete(),

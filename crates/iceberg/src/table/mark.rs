@@ -156,8 +156,8 @@ impl Mark {
     pub(crate) fn check_topic(&self, topic_id: Option<&str>, target: &Target) -> Result<(), Error> {
         match (self.topic_id.as_deref(), topic_id) {
             (Some(stored), Some(found)) if stored != found => Err(Error::halt(format!(
-                "the table {} has the records of another topic {}: its id was {stored} and is {found}. To add the \
-                 new topic's records, stop the connector and reset its offsets",
+                "the table {} has the records of another topic {} with the same name: the topic id was {stored} and \
+                 is now {found}. To add the new topic's records, stop the connector and reset its offsets",
                 target.name, target.topic
             ))),
             _ => Ok(()),

@@ -437,7 +437,7 @@ fn fill(bytes: &mut Vec<u8>, row: &Range<u32>, before: &Range<u32>) -> Result<Ra
 fn append(bytes: &mut Vec<u8>, row: &[u8]) -> Result<Range<u32>, Error> {
     let end = u32::try_from(bytes.len() + row.len());
     let end = end.map_err(|_| {
-        Error::new("the unchanged values of one batch have more than 4 GiB; lower buffer.bytes")
+        Error::new("the column values that one batch of updates leaves unchanged exceed 4 GiB; lower buffer.bytes")
     })?;
     bytes.extend_from_slice(row);
     Ok(end - row.len() as u32..end)

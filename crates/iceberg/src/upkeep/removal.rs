@@ -17,7 +17,7 @@ pub(crate) fn remove(target: &Target) -> Result<bool, Error> {
     if target.catalog.remove(&target.name, purges)? == DropOutcome::WithoutFiles && purges {
         let location = &table.metadata.location;
         expire::remove_all_files(&table).context(format!(
-            "the table {} is dropped, but files of it remain in {location}",
+            "the table {} was dropped, but some of its files remain in {location}",
             target.name
         ))?;
         target.catalog.tidy(location);

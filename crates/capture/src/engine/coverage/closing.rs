@@ -220,7 +220,9 @@ impl GapLedger {
 
     /// Has a copy read the table again, also if it has no gap.
     fn note_failed_sweep(&mut self, table: String, problem: &str) {
-        let reason = format!("its lost rows could not be deleted: {problem:.400}");
+        let reason = format!(
+            "delete events could not be sent for rows that no longer exist in the source table: {problem:.400}"
+        );
         self.work.changed.insert(table.clone(), Instant::now());
         self.work.failures.insert(table, reason);
     }

@@ -166,7 +166,10 @@ impl Coverage {
                 let entry = earlier.remove(&table);
                 let known = if state.work.is_streaming { entry } else { None };
                 if state.sent.get(&table).is_some_and(|sent| sent.is_gone) {
-                    reopened.push((table.clone(), "it was dropped and recreated".to_owned()));
+                    reopened.push((
+                        table.clone(),
+                        "the source table was dropped and recreated".to_owned(),
+                    ));
                 }
                 state.work.tables.insert(
                     table,

@@ -113,8 +113,10 @@ impl Coverage {
         if earlier.key == 0 {
             sent.first_ms = is_copy.then(|| jiff::Timestamp::now().as_millisecond());
             sent.lacks_ids |= has_records;
-            reason = (has_records && is_copy)
-                .then(|| "its topic has records of an earlier table".to_owned());
+            reason = (has_records && is_copy).then(|| {
+                "the topic already contains records from an earlier table with the same name"
+                    .to_owned()
+            });
         } else if earlier.key != sent.key && is_copy {
             reason = Some("its key has changed".to_owned());
         }
@@ -144,7 +146,9 @@ impl SentDefinition {
         let series = Series::of(row).unwrap_or_default();
         let mut reason = None;
         if series.number != self.series {
-            reason = Some("its columns have got other ids".to_owned());
+            reason = Some(
+                "the table's column ids no longer match those in its earlier records".to_owned(),
+            );
             self.columns.clear();
             self.last_id = 0;
         }
@@ -166,14 +170,14 @@ impl SentDefinition {
             let (found, holder) = column.find_among(&earlier);
             if holder.is_some() && holder != found {
                 reason = Some(format!(
-                    "its column {name} has the name that another one had"
+                    "the column {name} now has a name that previously belonged to a different column"
                 ));
             }
             if let Some(at) = found {
                 is_kept[at] = true;
                 if is_copy && earlier[at].signature != column.signature {
                     reason = Some(format!(
-                        "its column {name} has another type, or is back after a drop"
+                        "the column {name} has changed its type, or has reappeared after being dropped"
                     ));
                 }
                 if earlier[at].name_hash != column.name_hash {
@@ -184,7 +188,8 @@ impl SentDefinition {
             } else if column.id <= self.last_id && (is_copy || column.id != NO_ID) {
                 // Its id does not prove that it was added since the last definition, so older rows may have values.
                 reason = Some(format!(
-                    "its column {name} may be older than its first event"
+                    "the column {name} may have existed before it first appeared in a change event, so earlier \
+                     records may lack its values"
                 ));
             } else {
                 added.push(name);
@@ -214,12 +219,16 @@ impl SentDefinition {
         if let Some(name) = unproven
             && self.lacks_ids
         {
-            reason = Some(format!("its column {name} may have had another name"));
+            reason = Some(format!(
+                "the column {name} may have been renamed, so earlier records may have its values under another name"
+            ));
         }
         // A column that came and went unseen may have had the name of a new one in the stream.
         let new_ids = series.last_id.saturating_sub(self.last_id) as usize;
         if is_copy && !added.is_empty() && new_ids > added.len() {
-            reason = reason.or_else(|| Some("it has had columns that no event has".to_owned()));
+            reason = reason.or_else(|| {
+                Some("the table briefly had columns that appear in no change event".to_owned())
+            });
         }
 
         self.series = series.number;

@@ -392,7 +392,7 @@ impl Coverage {
         if is_known {
             self.open_gap_now(
                 table,
-                "it was excluded for a while, and rows that were deleted in that time have no delete events",
+                "the table was excluded for a while, and rows that were deleted in that time have no delete events",
             );
         }
     }
@@ -402,7 +402,7 @@ impl Coverage {
     pub(crate) fn note_changed_values(&self, table: &str, place: &str, columns: &[String]) {
         if !columns.is_empty() {
             let reason = format!(
-                "a change of its definition may have given existing rows other values without events, in {}",
+                "a schema change may have changed the values of existing rows without change events, in {}",
                 columns.join(", ")
             );
             self.add_gap(table, place, &reason, GapImpact::Values, Remedy::Comparison);
@@ -415,7 +415,7 @@ impl Coverage {
     pub(crate) fn note_renames(&self, table: &str, place: &str, columns: &[String]) {
         if !columns.is_empty() && !self.accepts_renames && !self.is_copy() {
             let reason = format!(
-                "its earlier rows have no value under the new name of {}",
+                "columns were renamed, so the table's earlier records have no value under the new name of {}",
                 columns.join(", ")
             );
             self.add_gap(table, place, &reason, GapImpact::Values, Remedy::Snapshot);

@@ -139,9 +139,9 @@ impl Coverage {
             None if work.changed.contains_key(table) => {
                 facts["complete_until_ms"] = known.snapshot_until_ms.into();
                 let reason = if state.cascaded.contains(table) {
-                    "a cascading foreign key may have changed it without change events, so it is read again"
+                    "a cascading foreign key may have changed the table without change events, so it is read again"
                 } else {
-                    "it has no key, so the whole table is read again after it changes"
+                    "the table has no key, so the whole table is read again after it changes"
                 };
                 ("behind", Some(reason.to_owned()))
             }

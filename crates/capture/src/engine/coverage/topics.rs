@@ -43,8 +43,8 @@ impl Coverage {
                 .map(|id| XxHash3_64::oneshot(id.as_bytes()) as u32);
             if let Some(earlier) = self.replace_topic_id(name_hash, id_hash) {
                 let reason = format!(
-                    "its topic {topic} was deleted, so it lacks the earlier rows, and a snapshot cannot delete those \
-                     that the table has lost"
+                    "its topic {topic} was deleted, so the table's earlier records are gone, and a snapshot cannot \
+                     send delete events for rows that no longer exist in the table"
                 );
                 self.open_lasting_gap(table, &format!("topic {earlier}"), &reason);
                 if let Some(gap) = self

@@ -183,8 +183,8 @@ impl Table {
         {
             if common.withheld.has(&column) {
                 return Err(Error::data(format!(
-                    "its key column {column} may be an excluded one under a new name; if it may be copied, add it to \
-                     source.column.reveal.list"
+                    "the key column {column} may be an excluded column that was renamed; if its values may be copied, \
+                     add it to source.column.reveal.list"
                 )));
             }
             if common.coverage.hides_strictly() && common.excludes_column(&column)? {
@@ -510,7 +510,7 @@ impl Projection {
         let field = common.naming.field(column);
         if self.schema.field_index(&field).is_some() {
             return Err(Error::data(format!(
-                "two columns would be the field {field}; set field.name.adjustment.mode=avro_unicode"
+                "two columns map to the same field name {field}; set field.name.adjustment.mode=avro_unicode"
             )));
         }
         self.columns.push(index);

@@ -59,9 +59,9 @@ impl Masks {
                 let shown = name.split(".salt.").next().unwrap_or(&name);
                 let mask = Mask::parse(&name).ok_or_else(|| {
                     Error::config(format!(
-                        "{shown} is none of column.mask.with.N.chars, column.truncate.to.N.chars and \
-                         column.mask.hash[.v2].ALGORITHM.with.salt.SALT with MD5, SHA-1, SHA-224, SHA-256, SHA-384 or \
-                         SHA-512"
+                        "{shown} is not a valid masking setting; use column.mask.with.N.chars, \
+                         column.truncate.to.N.chars, or column.mask.hash[.v2].ALGORITHM.with.salt.SALT with MD5, \
+                         SHA-1, SHA-224, SHA-256, SHA-384 or SHA-512"
                     ))
                 })?;
                 rules.push((

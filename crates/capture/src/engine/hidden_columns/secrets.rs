@@ -346,7 +346,9 @@ fn exposure(name: &str, former: &str) -> Error {
         )
     } else {
         (
-            format!("it may be the hidden column {former} under a new name, or a copy of it"),
+            format!(
+                "that column may be the masked or excluded column {former} under a new name, or a copy of it"
+            ),
             "add the new name to the setting that masks, truncates or excludes the column, and keep the old name",
         )
     };

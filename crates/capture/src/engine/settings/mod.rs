@@ -148,8 +148,8 @@ impl CommonSettings {
             .and(Requests::config())
             .define(
                 choice("snapshot.new.tables", &["parallel", "off"])
-                    .doc("With parallel, the existing rows of a newly captured table are read while streaming \
-                        continues."),
+                    .doc("If set to parallel, the existing rows of a newly captured table are read while streaming \
+                         continues."),
             )
     }
 
@@ -282,8 +282,9 @@ impl CommonSettings {
         {
             Some("skipped.operations suppresses some row changes")
         } else {
-            self.snapshot_statement(name)
-                .map(|_| "its query in snapshot.select.statement.overrides may leave out rows")
+            self.snapshot_statement(name).map(
+                |_| "the table's query in snapshot.select.statement.overrides may leave out rows",
+            )
         };
 
         super::Output {

@@ -112,13 +112,14 @@ impl Writer for DebeziumSink {
 fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
     if record.value.value.field("op").is_none() {
         return Err(Error::data(
-            "it is not a change event; use the mongodb-sink connector for other records",
+            "the record is not a change event; use the mongodb-sink connector for other records",
         ));
     }
 
     let no_key = || {
         Error::data(
-            "it has no key, so later changes could not be matched to its document; set message.key.columns",
+            "the change event has no key, so later changes could not be matched to its document; set \
+             message.key.columns in the source connector",
         )
     };
     let key = Typed::from(&record.key)
@@ -133,11 +134,13 @@ fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
         Change::Put(row) => {
             let mut fields = row
                 .fields()
-                .ok_or_else(|| Error::data("its field `after` is not a row"))?;
+                .ok_or_else(|| Error::data("the change event's field `after` is not a row"))?;
             // The columns of the key are stored only within `_id`.
             fields.retain(|(name, _)| !key.contains_key(name));
             if fields.iter().any(|(name, _)| *name == "_id") {
-                return Err(Error::data("it has a column _id outside its key"));
+                return Err(Error::data(
+                    "the row has a column _id outside its key, but the document's _id is reserved for the key",
+                ));
             }
 
             // An unchanged field has a placeholder for a value that was not in the source's log. A partial write keeps
@@ -244,7 +247,7 @@ impl VendorSink {
                 Write::delete(self.id(record, None)?)
             } else {
                 Err(Error::data(
-                    "it is a tombstone; set delete.on.null.values=true",
+                    "the record is a tombstone; set delete.on.null.values=true",
                 ))
             };
         }
@@ -289,7 +292,7 @@ fn document(data: Typed<'_>, part: &str) -> Result<Document, Error> {
     match read {
         Some(Bson::Document(fields)) => Ok(fields),
         _ => Err(Error::data(format!(
-            "its {part} is neither a struct, a map nor a JSON object"
+            "the record's {part} is neither a struct, a map nor a JSON object"
         ))),
     }
 }

@@ -55,7 +55,7 @@ impl Format {
         let key = self.id(Typed::from(&record.key))?;
         let no_key = || {
             Error::data(
-                "it has neither a key nor a field _id; make a key with the transform ValueToKey",
+                "the record has neither a key nor a field _id; create a key with the transform ValueToKey",
             )
         };
 
@@ -67,8 +67,8 @@ impl Format {
                 let id = match (key, fields.remove("_id")) {
                     (Some(key), Some(own)) if !is_same(&key, &own) => {
                         return Err(Error::data(
-                            "its field _id differs from its key, in value or in type; rename the field with the transform \
-                             ReplaceField, or make it the key with ValueToKey",
+                            "the record's field _id differs from its key, in value or in type; rename the field with \
+                             the transform ReplaceField, or make it the key with ValueToKey",
                         ));
                     }
                     (key, own) => own.or(key).ok_or_else(no_key)?,
@@ -89,7 +89,7 @@ impl Format {
             Value::String(text) if self.is_json => extended_json::read(text).map(Some),
             _ => self.timestamps.value(id).map(Some),
         }
-        .map_err(|error| Error::data(format!("its key is not a valid _id: {error}")))
+        .map_err(|error| Error::data(format!("the record's key is not a valid _id: {error}")))
     }
 
     /// Returns the fields that have values, and whether others are to keep theirs.
@@ -108,9 +108,11 @@ impl Format {
         } else {
             "use the transform HoistField"
         };
-        let mut fields = row
-            .fields()
-            .ok_or_else(|| Error::data(format!("it is neither a struct nor a map; {advice}")))?;
+        let mut fields = row.fields().ok_or_else(|| {
+            Error::data(format!(
+                "the record's value is neither a struct nor a map; {advice}"
+            ))
+        })?;
         let count = fields.len();
         fields.retain(|(_, field)| !field.is_unchanged());
         let is_partial = fields.len() < count;

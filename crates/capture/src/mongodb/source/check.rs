@@ -21,7 +21,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         Err(failure) if failure.is(UNAUTHORIZED) => {
             let database = if is_mongos { "config" } else { "local" };
             problems.push(source.server.lacks(
-                &format!("read the database {database}, which identifies the server"),
+                &format!("read the database {database}, which the connector needs in order to identify the server"),
                 "read",
                 database,
             ));
@@ -46,7 +46,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
                         .lacks(&format!("watch the database {database}"), "read", database)
                 }
                 None => source.server.lacks(
-                    "watch all databases, as capture.scope=deployment does",
+                    "watch all databases, which capture.scope=deployment requires",
                     "readAnyDatabase",
                     "admin",
                 ),
@@ -60,7 +60,8 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
     let collections = copy::list(source, &mut primary.connection).await?;
     if collections.is_empty() {
         problems.push(Problem::warning(
-            "no collection matches the lists; their patterns are for DATABASE.COLLECTION",
+            "no collection matches the include and exclude lists; collection patterns are matched against \
+             DATABASE.COLLECTION",
         ));
     }
     for collection in collections {

@@ -201,8 +201,9 @@ impl<'s> Events<'s> {
             .and_then(|id| extended_json::write(id).ok())
             .unwrap_or_default();
         let name = format!("{}.{}", change.namespace.0, change.namespace.1);
-        let problem =
-            format!("the document {id:.200} of {name} cannot be expressed, because {error}");
+        let problem = format!(
+            "the document {id:.200} of {name} cannot be converted to a record, because {error}"
+        );
 
         // In a copy only this collection waits, until a snapshot finds the document corrected.
         let coverage = &self.source.coverage;

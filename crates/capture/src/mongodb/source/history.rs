@@ -86,8 +86,8 @@ impl History {
         // The entry is missing. The oldest one tells whether it has expired or was never there.
         stop(match entry(primary, rawdoc! {}, oldest_first).await? {
             Some((oldest, _)) if oldest > time => format!(
-                "the oplog no longer reaches back to the stored position {stored}, so changes are lost; it is too small, \
-                 or the replica set was recreated"
+                "the oplog no longer reaches back to the stored position {stored}, so changes are lost; the oplog is \
+                 too small, or the replica set was recreated"
             ),
             _ => format!(
                 "the oplog does not have the entry {stored}, so the server was restored from a backup, or is a \

@@ -74,7 +74,7 @@ impl Snapshot {
         ) {
             if database.capture.reads(&name)? {
                 return Err(Error::new(format!(
-                    "the table {} was changed while the snapshot began",
+                    "the table {} was altered while the snapshot was starting",
                     dotted(&name)
                 )));
             }
@@ -156,8 +156,8 @@ impl Snapshot {
     ) -> Result<(), Error> {
         let capture = database.capture;
         if !self.is_exact {
-            let message = "the server did not allow an exact position for the snapshot, so the stream may repeat \
-                some changes that the snapshot includes";
+            let message = "the snapshot's exact position in the binlog could not be determined, so the stream \
+                may repeat some changes that the snapshot includes";
             capture.warnings.set("snapshot", message);
         }
 
@@ -262,7 +262,9 @@ impl Sender<'_> {
             .await?
             .is_none_or(|now| now.definition != Some(definition.as_shown()))
         {
-            return Err(Error::new("it was changed after the snapshot began"));
+            return Err(Error::new(
+                "the table's definition was changed after the snapshot began",
+            ));
         }
 
         // The status of `klamm database copy` shows the expected number of rows.

@@ -382,7 +382,9 @@ impl Stream<'_> {
         let read = if is_wanted {
             self.read_chunk(job).await
         } else {
-            Err(Error::data("it is stopped or no longer captured"))
+            Err(Error::data(
+                "the table's capture has stopped, or the table is no longer captured",
+            ))
         };
         // A code other than 0 means that the server has refused a query, as after a lock timeout. The next statement
         // resets it.

@@ -276,7 +276,8 @@ impl Stream<'_> {
         } else {
             let tables = Vec::from_iter(self.checks.denied.iter().map(dotted)).join(", ");
             let message = format!(
-                "rows are read with columns that cannot be compared with the server's; grant the user SELECT on {tables}"
+                "the connector cannot check its table definitions against the server's, because it lacks permission; \
+                 grant the user SELECT on {tables}"
             );
             self.capture.warnings.set(DENIED_SUBJECT, &message);
         }
@@ -343,7 +344,7 @@ impl Stream<'_> {
             |logged: &Definition| logged.key.last().is_some_and(|name| name == "row_end");
         if self.database.is_mariadb() && logged.as_ref().is_some_and(is_versioned) {
             return Err(Error::data(
-                "it has system versioning, so the binlog has its history in place of its deletes",
+                "the table uses system versioning, so the binlog contains its history rows instead of its deletes",
             ));
         }
         Ok(logged)

@@ -59,7 +59,7 @@ impl Stream<'_> {
             {
                 self.note_loss(
                     name,
-                    "it was replaced, and its old rows have no delete events",
+                    "the table was replaced, and its old rows have no delete events",
                 )?;
             }
             Statement::Rename(_) | Statement::Alter { .. } => {
@@ -230,8 +230,8 @@ impl Stream<'_> {
         let Some(copy) = self.catalog.swapped_in(statement, name) else {
             return self.note_loss(
                 name,
-                "another table was renamed to its name, and there are no events for the rows that differ between the \
-                 two",
+                "another table was renamed to this table's name, and there are no events for the rows that differ \
+                 between the two",
             );
         };
         // All gaps of one statement have one id, so the gravest comes first.
@@ -241,8 +241,8 @@ impl Stream<'_> {
         if copy.may_lack_rows {
             self.note_loss(
                 name,
-                "an online schema change tool copied it into a table with a new constraint, which drops the rows that \
-                 violate it",
+                "an online schema change tool rebuilt the table with a new constraint, which drops the rows that \
+                 violate the constraint",
             )?;
         }
         self.note_changed_values(

@@ -160,11 +160,12 @@ impl Stream<'_> {
         self.batch.bytes += event.body.len();
         let read = if rows.change == RowChange::PartialUpdate {
             Err(Error::data(
-                "a session logs only the changed parts of JSON; it needs binlog_row_value_options=''",
+                "a MySQL session logs only the changed parts of JSON values; change capture needs \
+                 binlog_row_value_options=''",
             ))
         } else if !rows.is_full || rows.column_count != reader.storages.len() {
             Err(Error::data(
-                "a session logs only some of its columns; it needs binlog_row_image=FULL",
+                "a MySQL session logs only some of the table's columns; change capture needs binlog_row_image=FULL",
             ))
         } else {
             self.read_rows(event, rows, &reader)

@@ -63,7 +63,8 @@ impl Stream<'_> {
             Statement::Write(targets) => self.on_write(targets)?,
             Statement::Create { name, body: Body::Query, .. } if self.capture.reads(name)? => self.stop(
                 &dotted(name),
-                "a session has logged its CREATE TABLE ... SELECT without the rows; it needs binlog_format=ROW",
+                "a MySQL session has logged the table's CREATE TABLE ... SELECT without the rows; change capture \
+                 needs binlog_format=ROW",
             )?,
             Statement::Truncate(name) => self.on_truncate(event, name).await?,
             _ => {}
@@ -129,13 +130,13 @@ impl Stream<'_> {
         for Target { table, .. } in &written {
             self.stop(
                 &dotted(table),
-                "a session logs statements in place of rows; it needs binlog_format=ROW",
+                "a MySQL session logs statements in place of rows; change capture needs binlog_format=ROW",
             )?;
         }
 
         if written.is_empty() && !targets.iter().any(|target| target.table.0 == "mysql") {
-            let message = "a session logs statements in place of rows; if they reach captured tables through triggers, views \
-                           or functions, those changes are missing";
+            let message = "a MySQL session logs statements in place of rows; if they reach captured tables through \
+                triggers, views or functions, those changes are missing";
             self.capture.warnings.set("statements", message);
         }
         Ok(())

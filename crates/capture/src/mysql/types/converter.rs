@@ -34,8 +34,9 @@ pub(crate) enum ConversionError {
 }
 
 const UNFIT: ConversionError = ConversionError::Inexpressible("does not fit the column's type");
-const OUT_OF_RANGE: ConversionError =
-    ConversionError::Inexpressible("is out of the range of its time.precision.mode");
+const OUT_OF_RANGE: ConversionError = ConversionError::Inexpressible(
+    "is outside the range that the configured time.precision.mode can represent",
+);
 
 pub(crate) struct Converter {
     pub(crate) column: Column,
@@ -208,7 +209,7 @@ impl Converter {
             };
             return Err(ConversionError::Changed(
                 stand_in,
-                "is a zero date, and became null, the default or 1970-01-01",
+                "is a zero date, and was replaced with null, the column's default or 1970-01-01",
             ));
         }
 

@@ -62,7 +62,7 @@ pub(crate) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Pu
             Some(now) if now.id != *id && now.is_implied => coverage.open_gap(
                 &dotted,
                 &place,
-                "it was replaced, and its old rows have no delete events",
+                "the table was replaced, and its old rows have no delete events",
             ),
             _ => {}
         }

@@ -348,7 +348,7 @@ pub(super) async fn set_full_identities(
                     "column list in a publication"
                 };
                 let message = format!(
-                    "{statement} was not run: with its {cause}, PostgreSQL would refuse updates"
+                    "{statement} was not run: the table has a {cause}, so PostgreSQL would refuse updates afterwards"
                 );
                 capture.warnings.set(&statement, &message);
             } else {

@@ -176,7 +176,8 @@ async fn defect(
     } else if capture.common.coverage.is_copy()
         && let Some(statements) = index_identities(connection, table.id, has_roots).await?
     {
-        let message = "has a unique index that can serve as its key once it is the replica identity; run the statement";
+        let message = "has a unique index that can serve as its key once it is the replica identity; run the \
+            suggested ALTER TABLE statement";
         (!statements.is_empty()).then(|| fatal(message.to_owned(), Some(statements.join(" "))))
     } else {
         harm(connection, table.id, has_roots).await?

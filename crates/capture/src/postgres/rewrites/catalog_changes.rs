@@ -101,7 +101,7 @@ impl CatalogChange<'_> {
             .iter()
             .find_map(|(id, file)| match old.files.get(id) {
                 Some(earlier) if earlier.number != file.number => {
-                    Some("it or one of its partitions was rewritten or truncated")
+                    Some("the table or one of its partitions was rewritten or truncated")
                 }
                 Some(earlier) => {
                     let is_moved =
@@ -111,7 +111,8 @@ impl CatalogChange<'_> {
                 None => {
                     let name = self.new.partitions.get(id);
                     let is_empty = name.is_some_and(|name| self.empty.contains(name));
-                    (!is_empty).then_some("a partition with rows was attached")
+                    (!is_empty)
+                        .then_some("a table partition that already contained rows was attached")
                 }
             })
     }

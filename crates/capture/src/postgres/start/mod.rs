@@ -323,7 +323,7 @@ async fn identify(
     let prepared = steps.publication().await?;
     identity.publication_id = prepared
         .id
-        .ok_or_else(|| Error::new("the publication was dropped just now"))?;
+        .ok_or_else(|| Error::new("the publication was dropped while the task was starting"))?;
 
     // The second round adopts the tables that were just added.
     membership::note_gaps(capture, &identity, &prepared);
@@ -395,7 +395,7 @@ async fn begin(
     steps.create_slot(fails_over).await?;
     let gone = || {
         Error::new(format!(
-            "the replication slot {} was dropped just now",
+            "the replication slot {} was dropped while the task was starting",
             capture.slot
         ))
     };

@@ -435,7 +435,9 @@ impl<'c> TableScan<'c> {
                 .await?
                 .is_empty()
             {
-                let reason = format!("the {subject} was left out, since chunks need a primary key");
+                let reason = format!(
+                    "the {subject} was left out, since an incremental snapshot needs a primary key"
+                );
                 capture
                     .common
                     .coverage
@@ -459,7 +461,7 @@ impl<'c> TableScan<'c> {
             .is_some_and(|filter| filter.contains(';'))
         {
             return Err(Error::new(
-                "its snapshot filter contains a semicolon, which is not allowed; send a stop-snapshot signal",
+                "the table's snapshot filter contains a semicolon, which is not allowed; send a stop-snapshot signal",
             ));
         }
 

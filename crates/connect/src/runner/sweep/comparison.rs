@@ -31,7 +31,8 @@ use crate::{Context, Error, Record};
 
 /// The topic of a copy's table has one partition.
 const PARTITION: i32 = 0;
-const UNWRITABLE: &str = "the comparison's temporary file cannot be used";
+const UNWRITABLE: &str =
+    "cannot use the temporary file for comparing a topic with its source table";
 
 /// The keys are random, so that no choice of values can make two rows collide.
 static HASHERS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);

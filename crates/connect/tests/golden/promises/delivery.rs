@@ -204,7 +204,7 @@ async fn a_standalone_worker_continues_where_it_stopped_and_shares_its_file_with
                 .err()
                 .unwrap()
                 .to_string()
-                .contains("it is in use by another worker")
+                .contains("is in use by another worker")
         );
         for (class, file) in [("FileStreamSource", &input), ("FileStreamSink", &output)] {
             let connector = [

@@ -647,8 +647,9 @@ async fn a_secret_that_changes_gives_a_connector_no_further_way() {
         .await;
 
     fs::write(&secret, "word=").unwrap();
-    let refusal =
-        format!("The variable in {setting} has a value that requires additional permissions");
+    let refusal = format!(
+        "The config provider variable in {setting} has a value that requires additional permissions"
+    );
     stage
         .expect(
             204,

@@ -152,7 +152,9 @@ impl Writer for ElasticsearchSink {
     fn new(config: &Config) -> Result<Self, Error> {
         let urls: Vec<String> = config.get("connection.url")?;
         if urls.is_empty() {
-            return Err(Error::config("connection.url must name a node"));
+            return Err(Error::config(
+                "connection.url must contain at least one URL",
+            ));
         }
 
         let user_setting = "connection.username";
@@ -256,13 +258,13 @@ impl ElasticsearchSink {
         let operation = match (row.value.is_null(), self.tombstones) {
             (true, Tombstones::Fail) => {
                 return Err(Error::data(
-                    "it is a tombstone; set behavior.on.null.values to ignore or delete",
+                    "the record is a tombstone; set behavior.on.null.values to ignore or delete",
                 ));
             }
             (true, Tombstones::Delete) if !record.key.value.is_null() => Operation::Delete,
             (true, _) => return Ok(None),
             (false, _) if row.fields().is_none() => {
-                return Err(Error::data("its value is not a struct or map"));
+                return Err(Error::data("the record's value is not a struct or map"));
             }
             // The document lacks the fields that a change event marks as unchanged, and `kept` names them. A merge
             // keeps their stored values by itself.
@@ -326,9 +328,11 @@ impl ElasticsearchSink {
         };
         let header = record.headers.iter().rfind(|header| header.key == *name);
         let version = header.and_then(|header| json::to_unquoted(&header.value.value).parse().ok());
-        version
-            .filter(|version| *version >= 0)
-            .ok_or_else(|| Error::data(format!("its header {name} does not contain a version")))
+        version.filter(|version| *version >= 0).ok_or_else(|| {
+            Error::data(format!(
+                "the record's header {name} does not contain a version"
+            ))
+        })
     }
 }
 
@@ -339,8 +343,8 @@ fn id(key: &Value) -> Result<String, Error> {
         .or_else(|| Some(key.as_i64()?.to_string()));
     text.filter(|text| !text.is_empty()).ok_or_else(|| {
         Error::data(
-            "its key is the document's id, so it must be a string or an integer; use the transform \
-            ExtractField or key.ignore=true",
+            "the record's key is the document's id, so it must be a string or an integer; use the transform \
+             ExtractField or key.ignore=true",
         )
     })
 }

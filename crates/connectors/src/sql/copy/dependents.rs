@@ -47,7 +47,8 @@ pub(super) async fn obstacle(
 
     if dialect == Dialect::MySql && !sees_triggers(database, name).await? {
         return Ok(Some(format!(
-            "its triggers would be lost, and the account cannot see whether it has any; grant it TRIGGER on {table}"
+            "the table's triggers would be lost, and the database user cannot see whether there are any; grant the \
+             user TRIGGER on {table}"
         )));
     }
     Ok(None)

@@ -44,7 +44,11 @@ pub(super) async fn column_type(
     let scalar = native.strip_suffix("[]").unwrap_or(native);
     let is_present = match row.parameters().get(&format!("{LABELS}{scalar}")) {
         Some(labels) => {
-            let invalid = |_| Error::new(format!("a record has invalid labels for {scalar}"));
+            let invalid = |_| {
+                Error::new(format!(
+                    "a record's schema has invalid labels for the enum type {scalar}"
+                ))
+            };
             let labels: Vec<String> = serde_json::from_str(labels).map_err(invalid)?;
             ensure_enum(database, scalar, &labels).await?
         }

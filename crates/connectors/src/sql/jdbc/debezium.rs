@@ -184,7 +184,7 @@ impl Manner {
             name.extend([
                 text.ok_or_else(|| {
                     Error::data(format!(
-                        "it has no source.{field}, which {FORMAT} refers to"
+                        "the record has no source.{field}, which {FORMAT} refers to"
                     ))
                 })?,
                 rest,

@@ -122,7 +122,7 @@ fn unknown_driver(driver: &str, url: &str) -> Error {
         String::new()
     };
     Error::config(format!(
-        "{lack}connection.url must be of PostgreSQL, MySQL, MariaDB or SQLite; for another database, run the Java \
+        "{lack}connection.url must be a PostgreSQL, MySQL, MariaDB or SQLite URL; for another database, run the Java \
          connector in Kafka's own worker"
     ))
 }

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use crate::values::time::DAY_US;
 use crate::values::{Kind, Value, number};
 
-const NO_EVENT: &str = "it is not a change event in JSON with a schema";
+const NO_EVENT: &str = "the record is not a change event in JSON with a schema";
 /// Debezium's numbers for infinite timestamps lie beyond these, in microseconds and in milliseconds alike.
 const INFINITE_TIME: i128 = 9_223_372_036_000_000_000;
 
@@ -89,8 +89,11 @@ impl Events {
         }
 
         let cell = |(name, schema): (&String, &Json)| match after.get(name) {
-            Some(raw) => value(schema, raw.get())
-                .ok_or_else(|| Error::new(format!("its {name} does not fit its schema"))),
+            Some(raw) => value(schema, raw.get()).ok_or_else(|| {
+                Error::new(format!(
+                    "the change event's field {name} does not match its schema"
+                ))
+            }),
             None => Ok(Value::Null),
         };
         self.columns.iter().zip(&self.fields).map(cell).collect()
