@@ -40,7 +40,7 @@ pub(crate) enum ContainerCommand {
     /// Exit with 0 if this container's node is ready; needs no credentials
     #[command(after_help = "Examples:\n  klamm container health")]
     Health,
-    /// Print the paths of the Kafka scripts that this binary can stand in for when invoked by their names
+    /// Print the paths of the Kafka scripts that can be replaced by links to this binary
     #[command(after_help = "Examples:\n  klamm container links")]
     Links,
     /// Run the node in a pod created by the Strimzi operator

@@ -98,7 +98,7 @@ pub(crate) struct Apply {
     #[arg(long)]
     protect_records: bool,
 
-    /// Execute such a plan even if the file has `protect-records: true`
+    /// Execute a plan that can destroy records, even if the file has `protect-records: true`
     #[arg(long, conflicts_with = "protect_records")]
     allow_data_loss: bool,
 
@@ -243,7 +243,8 @@ impl Export {
             .is_some_and(|topics| topics.contains_key("_schemas"));
         if has_schemas && !wants_schemas && self.parts.only.is_empty() {
             definitions.unread.push(
-                "the schemas are left out; specify their registry with --registry".to_owned(),
+                "the schemas are left out of the export; specify their registry with --registry"
+                    .to_owned(),
             );
         }
 
@@ -415,7 +416,7 @@ fn print_plan(output: &mut Output, changes: &Changes) -> Result<(), Failure> {
     let spared = &changes.plan.spared;
     if !spared.is_empty() {
         output.line(format!(
-            "The cluster has resources that are not in the file; --prune shows {} to remove them.",
+            "The cluster has resources that are not in the file; --prune shows {} that would remove them.",
             counted(spared.len() as u64, "change")
         ))?;
     }

@@ -48,7 +48,7 @@ enum Action {
         after_help = "Examples:\n  klamm fault error REBALANCE_IN_PROGRESS --request OffsetCommit"
     )]
     Error {
-        /// The Kafka error name
+        /// The Kafka error name, such as NOT_ENOUGH_REPLICAS
         error: String,
         #[command(flatten)]
         requests: Requests,
@@ -62,7 +62,7 @@ enum Action {
         #[command(flatten)]
         requests: Requests,
     },
-    /// Append the next records, but drop their acknowledgement
+    /// Process the next requests (Produce by default), but close the connection instead of responding
     #[command(
         after_help = "Examples:\n  klamm fault lose-response --topic orders\n  klamm fault lose-response --request EndTxn"
     )]
@@ -75,7 +75,7 @@ enum Action {
     /// List the injected faults, and how often each was hit
     #[command(after_help = "Examples:\n  klamm fault list")]
     List(Api),
-    /// Wait until a fault has been triggered by all of its requests; fail on timeout
+    /// Wait until a fault has been triggered as many times as its --times specifies; fail on timeout
     #[command(after_help = "Examples:\n  klamm fault wait 1 --timeout 10s")]
     Wait {
         /// The fault's number

@@ -39,7 +39,7 @@ pub(crate) struct Format {
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
 
-    /// A setting; may be repeated
+    /// A node setting that overrides the file; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 

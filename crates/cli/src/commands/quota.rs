@@ -46,8 +46,8 @@ impl QuotaCommand {
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm quota set --user alice producer_byte_rate=10MB")]
 pub(crate) struct Set {
-    /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for addresses
-    /// connection_creation_rate
+    /// The quotas to set: producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for
+    /// IP addresses, connection_creation_rate
     #[arg(required = true, value_name = "NAME=VALUE", value_parser = quota)]
     quotas: Vec<(&'static str, f64)>,
 

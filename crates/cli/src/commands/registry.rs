@@ -32,11 +32,11 @@ reach the port can change schemas.";
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Registry {
-    /// A schema-registry.properties
+    /// A schema-registry.properties file
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// A setting; may be repeated
+    /// A registry setting that overrides the file; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 

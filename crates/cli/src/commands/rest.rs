@@ -28,11 +28,11 @@ can read and write records.";
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Rest {
-    /// A kafka-rest.properties
+    /// A kafka-rest.properties file
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// A setting; may be repeated
+    /// A REST proxy setting that overrides the file; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 

@@ -31,11 +31,11 @@ settings.";
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Start {
-    /// A Kafka server.properties
+    /// A Kafka server.properties file
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// A setting; may be repeated
+    /// A node setting that overrides the file; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 

@@ -54,7 +54,8 @@ impl Profile {
             |key: &str| key.starts_with("klamm.") && key != READ_ONLY && !service::has_setting(key);
         if let Some(line) = file.lines().iter().find(|line| is_unknown(&line.key)) {
             return Err(Failure::new(format!(
-                "{}: a profile has no setting {}; Klamm's own are {READ_ONLY}, {}, {WORKER_TOKEN} and {}",
+                "{}: a profile has no setting {}; the valid klamm.* settings are {READ_ONLY}, {}, {WORKER_TOKEN} \
+                 and {}",
                 file.place(line),
                 line.key,
                 Service::Worker.setting(),
@@ -164,7 +165,8 @@ impl Profile {
     pub(crate) fn refuse_change(&self, command: &str) -> Result<(), Failure> {
         if self.is_read_only {
             return Err(Failure::new(format!(
-                "profile {} is read-only, and this klamm {command} would change a cluster; choose another profile",
+                "profile {} is read-only, and this klamm {command} command would change a cluster; choose \
+                 another profile",
                 self.name
             )));
         }

@@ -210,7 +210,8 @@ impl Service {
         };
         if urls.split("://").skip(1).any(is_cut) {
             return Err(Failure::usage(format!(
-                "in the address of the {}, a password needs %25 for %, %2F for /, %3F for ?, %23 for # and %5C for \\",
+                "in the address of the {}, a password must be percent-encoded: use %25 for %, %2F for /, %3F for \
+                 ?, %23 for # and %5C for \\",
                 self.title()
             )));
         }

@@ -413,7 +413,9 @@ fn credential(text: &str) -> Result<(u32, &str), Failure> {
             .map(|password| (ITERATIONS_MIN, password)),
     };
     parsed.ok_or_else(|| {
-        Failure::new("a SCRAM credential is [password=TEXT] or [iterations=N,password=TEXT]")
+        Failure::new(
+            "a SCRAM credential must have the form [password=TEXT] or [iterations=N,password=TEXT]",
+        )
     })
 }
 

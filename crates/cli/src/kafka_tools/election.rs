@@ -18,7 +18,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let election = match kind.as_str() {
         "PREFERRED" => ElectionType::Preferred,
         "UNCLEAN" => ElectionType::Unclean,
-        _ => return Err(Failure::new("--election-type is preferred or unclean")),
+        _ => return Err(Failure::new("--election-type must be preferred or unclean")),
     };
     let partitions = chosen(flags)?;
     print_deprecation(flags, "admin.config")?;

@@ -20,12 +20,14 @@ impl From<Error> for Failure {
             Error::NoSuchBroker(_) => "; klamm cluster describe shows the brokers",
             Error::BalancesItself => "; the log of the active controller shows its reassignments",
             Error::BalanceOutdated(_) | Error::BalanceStalled(_) => {
-                "; run the command again for a new plan"
+                "; run the command again to compute a new plan"
             }
-            Error::NothingToShift(_) => "; exclude it with --topic, or use another target",
+            Error::NothingToShift(_) => {
+                "; select only other partitions with --topic, or use another reset option, such as --to-earliest"
+            }
             Error::PartOfTopic(_) => "; specify the topic without partitions",
             Error::Stopped { .. } => {
-                "; klamm partition reassign --status shows it, and --cancel reverts it"
+                "; klamm partition reassign --status shows the reassignment, and --cancel reverts it"
             }
             _ => "",
         };
@@ -136,7 +138,7 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
             Some("there is no such topic or partition; klamm topic list shows the topics")
         }
         ErrorCode::TOPIC_ALREADY_EXISTS => {
-            Some("it already exists; use --if-not-exists to ignore this")
+            Some("the topic already exists; use --if-not-exists to ignore this")
         }
         ErrorCode::GROUP_ID_NOT_FOUND => {
             Some("there is no such group; klamm group list shows the groups")
@@ -148,13 +150,13 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
             Some("your controller_mutation_rate quota is exceeded; try again later")
         }
         ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => {
-            Some("tokens are disabled; set delegation.token.secret.key on every node")
+            Some("delegation tokens are disabled; set delegation.token.secret.key on every node")
         }
         ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => {
             Some("authenticate with a password or a certificate, not anonymously or with a token")
         }
         ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => {
-            Some("only its owner and its renewers may change it")
+            Some("only the token's owner and its renewers may renew or expire it")
         }
         _ => None,
     }

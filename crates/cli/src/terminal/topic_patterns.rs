@@ -51,7 +51,8 @@ pub(crate) async fn users_topics_matching(
         .collect();
     if !spared.is_empty() {
         note(&format!(
-            "the pattern skips the services' internal topics, which must be specified by name: {}",
+            "the pattern skips the internal topics of services such as the schema registry and Connect, which \
+             must be specified by name: {}",
             spared.join(", ")
         ));
     }

@@ -24,7 +24,7 @@ pub(crate) struct Check {
     #[arg(value_parser = principal)]
     principal: Principal,
 
-    /// Groups listed in the principal's token
+    /// The groups that the principal belongs to, as listed in its OAuth token
     #[arg(long, value_name = "GROUP", value_delimiter = ',')]
     member_of: Vec<String>,
 
@@ -104,7 +104,7 @@ impl Check {
             Ok(())
         } else {
             Err(Failure::new(format!(
-                "{} is denied, unless the principal is in super.users",
+                "the ACLs deny {} at least one of these operations, unless that principal is in super.users",
                 self.principal
             )))
         }

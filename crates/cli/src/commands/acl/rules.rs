@@ -100,8 +100,8 @@ pub(crate) struct Pattern {
     #[arg(long, conflicts_with = "resource_pattern_type")]
     prefixed: bool,
 
-    /// literal or prefixed; list and remove also accept any (both types) and match (all ACLs that apply to the
-    /// name)
+    /// The resource pattern type: literal or prefixed; list and remove also accept any (both types) and match (all ACLs
+    /// that apply to the name)
     #[arg(long, value_name = "TYPE", value_parser = pattern)]
     resource_pattern_type: Option<PatternFilter>,
 }
@@ -268,7 +268,8 @@ fn check_meaning(
     let is_wildcard = name == WILDCARD && pattern == PatternType::Literal;
     if kind == ResourceType::Topic && name.contains(WILDCARD) && !is_wildcard {
         return Err(Failure::usage(format!(
-            "no topic matches {name}: specify the prefix without *, and add --prefixed"
+            "no topic matches {name}, because ACLs do not expand * within a name: specify the prefix without *, \
+             and add --prefixed"
         )));
     }
 

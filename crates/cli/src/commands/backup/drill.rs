@@ -39,7 +39,7 @@ pub(super) struct Drill {
     #[arg(long, value_name = "TOPIC")]
     exclude: Vec<String>,
 
-    /// The restore point with this number [default: the newest]
+    /// The number of the restore point to test [default: the newest]
     #[arg(long, value_name = "NUMBER")]
     point: Option<u64>,
 
@@ -108,7 +108,8 @@ impl Drill {
             DrillError::Tier => Failure::new(error.to_string()),
             DrillError::Obstacles(reasons) => Failure::new(format!("a restore would be refused:{}", listed(reasons))),
             DrillError::NoRoom(needed) => Failure::new(format!(
-                "the topics need {}, and {} has {} free; set TMPDIR to a larger volume, or choose topics with --topic",
+                "the topics need {} of disk space, and {} has {} free; set TMPDIR to a larger volume, or choose \
+                 topics with --topic",
                 shown_bytes(needed),
                 folder.display(),
                 shown_bytes(free_bytes)

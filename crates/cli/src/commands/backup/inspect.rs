@@ -36,7 +36,8 @@ Examples:
     /// Show the backups that report their status to a cluster; needs no access to the backup location
     #[command(after_help = "Examples:\n  klamm backup status")]
     Status(Status),
-    /// Accept a backup's gaps, so that it is no longer reported as failing; works without a cluster
+    /// Acknowledge that records were lost before they could be backed up (a gap), so that the backup is no longer
+    /// reported as failing; works without a cluster
     #[command(after_help = "Examples:\n  klamm backup accept --from /mnt/backup")]
     Accept(Accept),
     /// Remove the status of a backup that is no longer run; its restore points are kept
@@ -244,9 +245,9 @@ impl Accept {
     async fn run(&self) -> Result<Vec<String>, Failure> {
         let mut lines = klamm_backup::accept_gaps(self.store.open_existing(&self.from)?).await?;
         let verdict = if lines.is_empty() {
-            "The backup has no unaccepted gaps."
+            "The backup has no unaccepted gaps (records that were lost before they could be backed up)."
         } else {
-            "Accepted. The backup's status is updated with the backup's next restore point."
+            "Accepted. The backup's status will be updated when the next restore point is created."
         };
         lines.push(verdict.to_owned());
         Ok(lines)

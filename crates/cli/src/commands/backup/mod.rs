@@ -51,7 +51,7 @@ pub(crate) struct Backup {
     #[command(subcommand)]
     command: Option<inspect::Inspect>,
 
-    /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    /// The backup location: a directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(long, value_name = "LOCATION", required = true)]
     to: Option<String>,
 
@@ -59,11 +59,13 @@ pub(crate) struct Backup {
     #[arg(long)]
     once: bool,
 
-    /// The time between restore points; with --once, until the next run [default: the location's, or 1m]
+    /// The time between restore points; with --once, the expected time until the next run [default: the value stored in
+    /// the backup location, or 1m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     interval: Option<i64>,
 
-    /// How far back in time a restore must be possible, or 'forever' [default: the location's, or 7d]
+    /// How far back in time a restore must be possible, or 'forever' [default: the value stored in the backup location,
+    /// or 7d]
     #[arg(long, value_name = "DURATION", value_parser = retention)]
     retention: Option<Retention>,
 
@@ -108,7 +110,7 @@ pub(crate) struct Backup {
 
 #[derive(Args, Clone, Debug)]
 struct StoreOptions {
-    /// A properties file with the store's klamm.remote.* settings, such as a node's
+    /// A properties file with the object store's klamm.remote.* settings, such as a node's server.properties
     #[arg(long, value_name = "FILE")]
     store_config: Option<PathBuf>,
 
@@ -176,7 +178,8 @@ impl Backup {
             return match (round.point.lacks.is_empty(), round.problems.is_empty()) {
                 (false, _) => Err(Failure::new("the restore point is incomplete")),
                 (true, false) => Err(Failure::new(
-                    "the restore point is complete, but an earlier gap has not been accepted",
+                    "the restore point is complete, but an earlier gap has not been accepted: records were \
+                     lost before they could be backed up. Acknowledge the loss with `klamm backup accept`",
                 )),
                 (true, true) => Ok(()),
             };
@@ -245,7 +248,7 @@ impl StoreOptions {
             }
             Ok(()) => {}
             Err(failure) => note(&format!(
-                "the backup's status will not show this result: {failure}"
+                "cannot report this result to the cluster, so the backup's status will not show it: {failure}"
             )),
         }
     }

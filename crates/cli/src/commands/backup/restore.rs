@@ -46,7 +46,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "point")]
     at: Option<i64>,
 
-    /// The restore point with this number
+    /// The number of the restore point to use, as klamm backup list shows it
     #[arg(long, value_name = "NUMBER")]
     point: Option<u64>,
 

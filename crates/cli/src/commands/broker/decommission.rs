@@ -201,8 +201,8 @@ impl Display {
                 // A new round begins, in which everything is said again.
                 *self = Self::new(id);
                 say(&format!(
-                    "broker {id} has been assigned replicas again, for example of a new topic; leave it \
-                     running"
+                    "broker {id} has been assigned replicas again, for example because a topic was created; \
+                     leave it running"
                 ))?;
             }
             Progress::StillDraining(error) => {

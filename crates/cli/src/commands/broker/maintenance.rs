@@ -95,7 +95,7 @@ impl Maintenance {
                 ([], []) => return Ok(format!("broker {id} is in maintenance, and leads nothing")),
                 ([], staying) => (
                     staying,
-                    "no other replica is in sync and out of maintenance",
+                    "no other replica is in sync on a broker that is not in maintenance",
                 ),
                 (moving, _) if began.elapsed() > PATIENCE => (
                     moving,

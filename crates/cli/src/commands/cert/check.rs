@@ -54,11 +54,11 @@ pub(crate) struct Check {
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
-    /// Validate them as server certificates instead of client certificates
+    /// Validate the certificates as server certificates instead of client certificates
     #[arg(long)]
     server: bool,
 
-    /// Validate them as server certificates for this host name or address
+    /// Validate the certificates as server certificates for this host name or address
     #[arg(long, value_name = "NAME")]
     host: Option<String>,
 

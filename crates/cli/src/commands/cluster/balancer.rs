@@ -38,8 +38,8 @@ impl Balancer {
         let mut output = Output::stdout();
         if !status.has_balancer {
             return Err(Failure::new(
-                "no broker reports a balancer; this requires Klamm 0.2.0 or later, and DESCRIBE_CONFIGS \
-                 on the cluster",
+                "no broker reports the status of the automatic partition balancer; this command requires Klamm \
+                 0.2.0 or later, and DESCRIBE_CONFIGS on the cluster",
             ));
         }
 

@@ -26,8 +26,9 @@ Examples:
 
 /// The costs that the bill cannot see.
 const CONDITIONS: &str = "
-Object store traffic is assumed to be free. Through a NAT gateway it costs more than it saves, so use an S3 endpoint.
-Soft delete and versioning keep the relay's objects, at extra cost. Azure does not charge for cross-zone traffic.";
+Object store traffic is assumed to be free. Use an S3 VPC endpoint: through a NAT gateway, replicating via the
+object store (relay replication) costs more than it saves. Azure does not charge for cross-zone traffic.
+Soft delete and versioning retain the temporary objects of relay replication, at extra cost.";
 
 /// Show each topic's cross-rack traffic, its monthly cost, and how to reduce it
 #[derive(Args, Debug)]
@@ -41,11 +42,11 @@ pub(crate) struct Cost {
     #[arg(long, value_name = "PRICE", default_value_t = Prices::default().gigabyte, value_parser = Prices::parse)]
     gb_price: f64,
 
-    /// The price of a million PUT or LIST requests
+    /// The price of a million PUT or LIST requests to the object store
     #[arg(long, value_name = "PRICE", default_value_t = Prices::default().million_puts, value_parser = Prices::parse)]
     put_price: f64,
 
-    /// The price of a million GET requests
+    /// The price of a million GET requests to the object store
     #[arg(long, value_name = "PRICE", default_value_t = Prices::default().million_gets, value_parser = Prices::parse)]
     get_price: f64,
 
@@ -131,8 +132,8 @@ fn shown(bill: &Bill) -> String {
 
     if bill.total.is_estimate() {
         text += &format!(
-            "\n~ is an estimate: clients and followers in unknown racks are assumed to be spread evenly \
-             over {} racks. Set klamm.rack.subnets to measure clients.",
+            "\n~ is an estimate of cross-rack traffic: clients and followers in unknown racks are assumed to be \
+             spread evenly over {} racks. Set klamm.rack.subnets so that the clients' racks are known.",
             bill.racks
         );
     }

@@ -124,7 +124,7 @@ impl Events {
                     )
                     .await?
                 }
-                None => Answer::Failed("its address is not known".to_owned()),
+                None => Answer::Failed("the controller's address is not known".to_owned()),
             };
             answers.insert(node.id, answer);
         }

@@ -117,7 +117,7 @@ impl Health {
         findings.registry_error = registry_error;
         findings.connect_error = connect_error;
 
-        let connectors = connectors.map_err(|_| "reading their statuses timed out")?;
+        let connectors = connectors.map_err(|_| "reading the connectors' statuses timed out")?;
         findings.failed_connectors = connectors.map_err(|error| error.to_string())?;
         Ok(())
     }
@@ -144,7 +144,8 @@ impl Health {
 fn show_scrub(output: &mut Output, survey: &Survey) -> Result<(), Failure> {
     for (broker, scrub) in survey.scrubs.iter().filter(|(_, scrub)| scrub.is_overdue()) {
         note(&format!(
-            "the scrub of broker {broker} is overdue; the last one: {}",
+            "the scrub of broker {broker} is overdue (a scrub checks its disks for damaged records); \
+             the last one: {}",
             scrub.shown_age()
         ));
     }

@@ -34,7 +34,7 @@ pub(crate) struct Restart {
     #[arg(long, value_name = "COMMAND")]
     command: String,
 
-    /// Only these nodes
+    /// Restart only these nodes [default: all]
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     nodes: Vec<i32>,
 
@@ -59,7 +59,7 @@ impl Restart {
         let admin = self.connection.admin()?;
         let restart = RollingRestart::plan(&admin, &self.nodes, self.timeout).await?;
         say(&format!(
-            "the order of the nodes is {}",
+            "the order of the nodes is {} for the rolling restart",
             listed(&restart.order())
         ))?;
         self.check_interruptions(&restart).await?;
@@ -81,7 +81,7 @@ impl Restart {
     async fn check_interruptions(&self, restart: &RollingRestart<'_>) -> Result<(), Failure> {
         if let Some(voters) = restart.too_few_voters() {
             say(&format!(
-                "the metadata quorum has {}, so the cluster has no controller while one restarts: no \
+                "the metadata quorum has {}, so the cluster has no controller while a voter restarts: no \
                  leaders can be elected, and brokers close client connections if the outage lasts",
                 counted(voters as u64, "voter")
             ))?;
@@ -98,7 +98,7 @@ impl Restart {
         );
         if self.execute && !self.allow_interruption {
             Err(Failure::new(format!(
-                "{warning}; add replicas, or --allow-interruption"
+                "{warning}; add replicas, or --allow-interruption to restart anyway"
             )))
         } else {
             say(&warning)

@@ -25,11 +25,11 @@ Examples:
   klamm cluster scrub --broker 2 --rate 200MB
   klamm cluster scrub --status";
 
-/// Check all records on the brokers' disks now, and repair damage from other replicas
+/// Check all records on the brokers' disks now, and repair any damage using other replicas
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Scrub {
-    /// Only these brokers
+    /// Scrub only these brokers [default: all]
     #[arg(long = "broker", value_name = "ID,…", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     brokers: Vec<i32>,
 
@@ -178,7 +178,10 @@ fn verdict(outcome: &Outcome) -> Result<(), Failure> {
         problems.push("no broker supports scrubbing".to_owned());
     }
     if !outcome.survey.is_whole() {
-        problems.push("some records were not repaired; run klamm doctor for advice".to_owned());
+        problems.push(
+            "some damaged or lost records were not repaired; run klamm doctor for advice"
+                .to_owned(),
+        );
     }
 
     if problems.is_empty() {

@@ -27,7 +27,7 @@ Examples:
     override_usage = "klamm config describe [OPTIONS] <--topic <NAME>|--cluster|…> [NAME]..."
 )]
 pub(crate) struct Describe {
-    /// Settings to show [default: all that were set]
+    /// Settings to show [default: all overridden settings]
     #[arg(value_name = "NAME")]
     names: Vec<String>,
 

@@ -19,7 +19,7 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Args, Debug)]
 pub(crate) struct Api {
-    /// Any Connect worker in the cluster, with user:password@ if it requires authentication [env:
+    /// The URL of any Connect worker in the cluster, with user:password@ if it requires authentication [env:
     /// KLAMM_CONNECT_URL] [default: the profile's, or http://127.0.0.1:8083]
     #[arg(long)]
     #[allow(rustdoc::bare_urls, reason = "a help text")]

@@ -188,7 +188,7 @@ pub(super) struct Validate {
     #[command(flatten)]
     described: ConnectorFiles,
 
-    /// Check only the settings
+    /// Check only the settings, without connecting to databases or object stores
     #[arg(long)]
     offline: bool,
 
@@ -267,7 +267,7 @@ pub(super) struct Restart {
     #[arg(long)]
     only_failed: bool,
 
-    /// Only this task
+    /// Restart only the task with this id
     #[arg(long, value_name = "N", conflicts_with = "only_failed")]
     task: Option<u32>,
 }

@@ -91,7 +91,7 @@ pub(crate) struct Console {
     #[arg(long, value_name = "URL")]
     public_url: Option<String>,
 
-    /// One of several clusters, with a file of its client settings and klamm.console.* settings
+    /// A cluster to show, with a file of its client settings and klamm.console.* settings; may be repeated
     #[arg(
         long,
         value_name = "NAME=FILE",
@@ -268,7 +268,7 @@ fn access(security: &SecuritySettings) -> Result<Access, Failure> {
     if mechanisms.is_empty() {
         let remedy = "use --oidc, or add --no-login to let every user act with these credentials";
         return Err(Failure::usage(format!(
-            "the console's login needs PLAIN or SCRAM; {remedy}"
+            "the console's login needs PLAIN or SCRAM authentication on the cluster; {remedy}"
         )));
     }
     Ok(Access::Login(mechanisms))

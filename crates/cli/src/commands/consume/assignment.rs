@@ -175,7 +175,7 @@ pub(crate) async fn note_open_transactions(
 ) -> Result<(), Failure> {
     if let held @ 1.. = klamm_reader::held_back(admin, partitions).await? {
         note(&format!(
-            "an open transaction holds back the newest {}",
+            "an open transaction holds back the newest {} from read_committed consumers",
             counted(held, "offset")
         ));
     }

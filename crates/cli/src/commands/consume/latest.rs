@@ -95,13 +95,13 @@ async fn read(consumer: &mut Consumer, ranges: &Ranges) -> Result<Table, Failure
 
         if table.bytes > TABLE_BYTES_MAX {
             return Err(Failure::new(format!(
-                "the latest values take more than {} GiB of memory; read fewer with --partitions",
+                "the latest values take more than {} GiB of memory; select fewer partitions with --partitions",
                 TABLE_BYTES_MAX >> 30
             )));
         }
         progress.show(|| {
             format!(
-                "reading to the end: {} so far",
+                "reading to the end of the topic: {} so far",
                 counted(table.entries.len() as u64, "key")
             )
         });

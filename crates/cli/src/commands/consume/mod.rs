@@ -154,12 +154,12 @@ struct RangeArgs {
     )]
     share: Option<String>,
 
-    /// The rebalance protocol: partitions are assigned by the group leader (classic) or by the coordinator
-    /// (consumer)
+    /// The rebalance protocol: partitions are assigned by the group leader (classic) or by the coordinator (consumer)
+    /// [default: classic]
     #[arg(long, value_name = "PROTOCOL", requires = "group", value_parser = ["classic", "consumer"])]
     group_protocol: Option<String>,
 
-    /// Only records of committed transactions
+    /// Skip records of aborted and open transactions (isolation.level=read_committed)
     #[arg(long)]
     read_committed: bool,
 }

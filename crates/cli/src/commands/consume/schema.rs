@@ -20,7 +20,7 @@ const BOUNDS: Bounds = Bounds {
     decoded_bytes_max: None,
     unknown_schemas_max: 10_000,
 };
-const NO_REGISTRY: &str = "it contains a schema id, but this cluster's schema registry is not known; \
+const NO_REGISTRY: &str = "the record contains a schema id, but this cluster's schema registry is not known; \
                            specify it with --registry";
 /// The skipped records that are named one by one.
 const SKIPS_NAMED_MAX: u64 = 10;
@@ -44,7 +44,7 @@ pub(super) struct SchemaArgs {
     #[arg(long)]
     schema: bool,
 
-    /// The same for keys
+    /// Like --schema, but for keys
     #[arg(long)]
     key_schema: bool,
 
@@ -52,15 +52,15 @@ pub(super) struct SchemaArgs {
     #[arg(long, value_name = "FILE")]
     schema_file: Option<PathBuf>,
 
-    /// The same for keys
+    /// Like --schema-file, but for keys
     #[arg(long, value_name = "FILE")]
     key_schema_file: Option<PathBuf>,
 
-    /// The message in the values' .proto file [default: the first]
+    /// The Protobuf message type of values in --schema-file [default: the first]
     #[arg(long, value_name = "NAME", requires = "schema_file")]
     message: Option<String>,
 
-    /// The message in the keys' .proto file [default: the first]
+    /// The Protobuf message type of keys in --key-schema-file [default: the first]
     #[arg(long, value_name = "NAME", requires = "key_schema_file")]
     key_message: Option<String>,
 

@@ -161,8 +161,8 @@ fn redelivered(records: &ShareRecords) -> impl Iterator<Item = i64> {
 fn warn_of_unread(records: &ShareRecords, first_unread: i64) {
     for offset in redelivered(records).filter(|offset| *offset >= first_unread) {
         note(&format!(
-            "warning: {}, offset {offset} was not read, and has used {} deliveries; if that is the group's limit, it \
-             is not delivered again",
+            "warning: {}, offset {offset} was not read, and has been delivered {} times; if that is the share \
+             group's delivery limit, the record will not be delivered again",
             records.partition(),
             records.delivery_count(offset)
         ));

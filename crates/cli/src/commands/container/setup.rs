@@ -26,7 +26,7 @@ pub(super) struct SetupOptions {
     #[arg(long, value_name = "FILE", env = "KLAMM_APPLY")]
     apply: Option<PathBuf>,
 
-    /// The Connect worker for that file's connectors
+    /// The Connect worker that runs the connectors in the --apply file
     #[arg(
         long,
         value_name = "URL",
@@ -129,7 +129,7 @@ impl Setup {
         let running = image.cluster.brokers().filter(|broker| !broker.fenced);
         match running.count() {
             count if count < self.brokers_needed => Err(Failure::new(format!(
-                "the file's topics need {} brokers, and the cluster has {count}",
+                "the topics in the definitions file need {} brokers, and the cluster has {count}",
                 self.brokers_needed
             ))),
             _ => Ok(()),

@@ -207,7 +207,7 @@ pub(super) fn password(place: &Password, folder: &Path) -> Result<String, String
             Ok(text.trim_end_matches(['\r', '\n']).to_owned())
         }
         Password::Variable(name) => {
-            std::env::var(name).map_err(|_| format!("the variable {name} is not set"))
+            std::env::var(name).map_err(|_| format!("the environment variable {name} is not set"))
         }
         _ => Err("this password source is not supported".to_owned()),
     }

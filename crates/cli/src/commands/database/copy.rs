@@ -29,14 +29,14 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CreateCopy {
-    /// The copy's name, of lower-case letters, digits and underscores
+    /// A name for the database copy: lower-case letters, digits and underscores
     name: String,
 
     /// The source: postgresql://, mysql://, mariadb:// or mongodb://USER@HOST:PORT/DATABASE
     #[arg(long, value_name = "URL")]
     from: String,
 
-    /// A PostgreSQL or MySQL database, iceberg, iceberg:CATALOG_URL, or topics; may be repeated
+    /// The target: the URL of a PostgreSQL or MySQL database, iceberg, iceberg:CATALOG_URL, or topics; may be repeated
     #[arg(long, value_name = "URL", required = true)]
     to: Vec<String>,
 
@@ -68,7 +68,8 @@ pub(crate) struct CreateCopy {
     #[arg(long, value_name = "LIST")]
     exclude_columns: Option<String>,
 
-    /// Maximum rows per hour that later snapshots read from the source [default: 36000000]
+    /// The maximum number of rows per hour that are read from the source after the initial snapshot, for example by
+    /// comparisons [default: 36000000]
     #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(i64).range(1..))]
     budget: Option<i64>,
 
@@ -84,7 +85,7 @@ pub(crate) struct CreateCopy {
     #[arg(long, requires = "replace")]
     reveal: bool,
 
-    /// Only check the databases
+    /// Only check the databases, without starting or changing the copy
     #[arg(long)]
     dry_run: bool,
 
@@ -104,12 +105,14 @@ impl CreateCopy {
         let working_folder = Path::new("");
         let changes = Changes::plan(name, &self.definition(), existing, working_folder).await?;
         if changes.is_empty() {
-            return output.line(format!("copy {name} already exists with these options"));
+            return output.line(format!(
+                "database copy {name} already exists with these options"
+            ));
         }
         // Adding connectors needs no `--replace`, so an interrupted command can be repeated as it was.
         if !changes.only_creates() && !self.replace {
             return Err(Failure::new(format!(
-                "copy {name} exists with other options; add --replace to change it"
+                "database copy {name} exists with other options; add --replace to change it"
             )));
         }
 
@@ -117,7 +120,7 @@ impl CreateCopy {
         let obstacles = changes.check(&self.api, &self.connection.admin()?).await?;
         if !obstacles.is_empty() {
             return Err(Failure::new(format!(
-                "{}\nklamm: nothing was changed; fix that, and run this command again",
+                "{}\nklamm: nothing was changed; fix the problems above, and run this command again",
                 obstacles.join("\nklamm: ")
             )));
         }
@@ -125,14 +128,16 @@ impl CreateCopy {
             output.line(changes.line())?;
         }
         if self.dry_run {
-            return output.line(format!("copy {name} can start; nothing was changed"));
+            return output.line(format!(
+                "database copy {name} can start; nothing was changed"
+            ));
         }
 
         // A value cannot be taken back out of a topic, so neither a script nor KLAMM_YES reveals one by accident.
         if !changes.revealed.is_empty() && !self.reveal {
             return Err(Failure::new(format!(
                 "these options would copy columns that are hidden now: {}. Nothing was changed; repeat the options \
-                 that hide them, or add --reveal",
+                 that exclude or mask them, or add --reveal",
                 changes.revealed.join(", ")
             )));
         }

@@ -42,9 +42,9 @@ pub(crate) async fn export_copies(
             } else {
                 "its connectors were changed manually"
             };
-            others
-                .unread
-                .push(format!("database copy {name} is left out, since {reason}"));
+            others.unread.push(format!(
+                "database copy {name} is left out of the export, since {reason}"
+            ));
             continue;
         };
 
@@ -54,7 +54,7 @@ pub(crate) async fn export_copies(
         // `is_hidden` also holds for a URL with only a user or parameters in it, which is no sign of a password.
         if settings.any(|(setting, value)| is_hidden(setting, value) && !value.contains("://")) {
             others.unread.push(format!(
-                "the passwords of database copy {name} are left out"
+                "the passwords of database copy {name} are left out of the export"
             ));
         }
         if let Some(topics) = &mut others.topics {

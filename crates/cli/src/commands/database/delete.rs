@@ -23,14 +23,14 @@ Examples:
   # if the source is gone for good
   klamm database delete shop --keep-slot";
 
-/// Delete a copy with its topics, and free its slot; the targets' tables stay
+/// Delete a database copy and its topics, and drop its replication slot; the target tables are kept
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Delete {
-    /// The copy
+    /// The name of the database copy
     name: String,
 
-    /// Do not connect to PostgreSQL, which then keeps its log until you drop the slot
+    /// Do not drop the replication slot; PostgreSQL then retains WAL until you drop it yourself
     #[arg(long)]
     keep_slot: bool,
 
@@ -90,7 +90,7 @@ fn kept_slot_warning(name: &str, source: &BTreeMap<String, String>) -> String {
     let publication = source.get("publication.name").unwrap_or(slot);
 
     let warning = format!(
-        "warning: PostgreSQL keeps its log until you run SELECT pg_drop_replication_slot('{slot}')"
+        "warning: PostgreSQL retains WAL until you run SELECT pg_drop_replication_slot('{slot}')"
     );
     // A publication with another name may have other users, so it stays even without `--keep-slot`.
     if publication != slot {

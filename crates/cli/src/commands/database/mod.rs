@@ -22,16 +22,16 @@ Examples:
   klamm database copy shop --from postgresql://ann@db/shop --to iceberg
   klamm database status shop";
 
-/// Keep a copy of a database in SQL, Iceberg or topics
+/// Replicate a database to SQL, Iceberg or topics with CDC
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum DatabaseCommand {
     Copy(Box<copy::CreateCopy>),
     Status(status::ShowStatus),
-    /// Pause reading and writing; the source retains its log in the meantime
+    /// Pause a database copy; the source database retains its log in the meantime
     #[command(after_help = "Examples:\n  klamm database pause shop")]
     Pause(CopyName),
-    /// Continue after a pause or a failure
+    /// Resume a database copy after a pause or a failure
     #[command(after_help = "Examples:\n  klamm database resume shop")]
     Resume(CopyName),
     Resync(resync::Resync),
@@ -57,7 +57,7 @@ impl DatabaseCommand {
 
 #[derive(Args, Debug)]
 pub(crate) struct CopyName {
-    /// The copy
+    /// The name of the database copy
     name: String,
 
     #[command(flatten)]

@@ -25,17 +25,17 @@ Examples:
 /// was renamed meanwhile would be published.
 const HIDING_PARTS: [&str; 2] = ["columns", "tables"];
 
-/// Read tables again, and delete the rows that the source no longer has
+/// Snapshot tables again, and delete target rows that no longer exist in the source
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Resync {
-    /// The copy
+    /// The name of the database copy
     name: String,
 
     /// Tables as SCHEMA.TABLE [default: all]
     tables: Vec<String>,
 
-    /// Fill the targets' tables from scratch
+    /// Rebuild the target tables from scratch, instead of updating them in place
     #[arg(long)]
     rebuild: bool,
 
@@ -87,7 +87,7 @@ impl Resync {
         }
 
         let count = counted(names.len() as u64, "table");
-        output.line(format!("copy {} reads {count} again", self.name))
+        output.line(format!("database copy {} reads {count} again", self.name))
     }
 
     fn chosen<'t>(&self, all: &'t [Table]) -> Result<Vec<&'t Table>, Failure> {

@@ -19,13 +19,14 @@ Examples:
   klamm database status
   klamm database status shop
 
-The exit code is 1 if a copy has failed or a table waits.";
+The exit code is 1 if a database copy has failed, or if a table cannot be
+replicated at the moment (its state is waiting).";
 
-/// List the copies, or show the state of each table of one
+/// List the database copies, or show the state of each table in one copy
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ShowStatus {
-    /// The copy [default: a line for each]
+    /// The name of the database copy [default: list all copies]
     name: Option<String>,
 
     /// Print JSON

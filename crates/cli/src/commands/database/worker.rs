@@ -30,7 +30,7 @@ pub(super) async fn find(api: &Api, name: &str) -> Result<DatabaseCopy, Failure>
     let found = all(api).await?.into_iter().find(|copy| copy.name == name);
     found.ok_or_else(|| {
         Failure::new(format!(
-            "there is no copy {name}; klamm database status lists them"
+            "there is no database copy {name}; klamm database status lists the copies"
         ))
     })
 }
@@ -158,7 +158,7 @@ pub(super) async fn rebuild(
 
 /// Returns a topic's end as an entry of [`STARTS`].
 async fn start(admin: &Admin, topic: &str) -> Result<String, Failure> {
-    let failed = || format!("cannot find the end of {topic}");
+    let failed = || format!("cannot find the end offset of topic {topic}");
     if !topics(admin, topic).await?.iter().any(|name| name == topic) {
         // No topic has this id, so the sinks read the coming one from its start.
         return Ok(format!("{topic}:{}:0", now_ms()));

@@ -156,7 +156,7 @@ impl TopicRecords {
                 && index >= count
             {
                 return Err(Failure::new(format!(
-                    "record {number} is for partition {index}, and the last partition is {}",
+                    "record {number} is for partition {index}, but the topic's last partition is {}",
                     count - 1
                 )));
             }

@@ -8,7 +8,10 @@ use klamm_operations::schedules::Inbox;
 
 pub(super) async fn remove(admin: &Admin) {
     if let Err(error) = try_to_remove(admin).await {
-        tracing::warn!(target: "klamm::dev", "startup may wait for group members from the last run: {error}");
+        tracing::warn!(
+            target: "klamm::dev",
+            "cannot remove the group members left over from the last run, so startup may be slower: {error}"
+        );
     }
 }
 

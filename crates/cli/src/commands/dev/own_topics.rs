@@ -49,8 +49,8 @@ impl<'a> OwnTopics<'a> {
             };
 
             note(&format!(
-                "topic {name} has cleanup.policy={policy}, which would lose a service's state; changing \
-                 it to compact"
+                "topic {name} has cleanup.policy={policy}, which would lose the state that a service stores in it; \
+                 changing the policy to compact"
             ));
             let change = AlterConfig {
                 name: "cleanup.policy".to_owned(),

@@ -108,7 +108,7 @@ impl Sample {
         let Err(failure) = self.trade().await;
         tracing::warn!(
             target: "klamm::dev::sample",
-            "{failure}; its traffic has stopped until you run klamm dev --sample again"
+            "{failure}; the sample has failed, and its traffic has stopped until you run klamm dev --sample again"
         );
         std::future::pending().await
     }

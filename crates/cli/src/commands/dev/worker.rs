@@ -43,7 +43,7 @@ impl WorkerOptions {
                 || name.starts_with("rest.advertised.");
             if is_own {
                 note(&format!(
-                    "the worker's {name} is ignored, since klamm dev chooses its addresses"
+                    "the Connect worker setting {name} is ignored, since klamm dev chooses the worker's addresses"
                 ));
             }
             !is_own

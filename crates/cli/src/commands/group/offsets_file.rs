@@ -32,7 +32,7 @@ pub(super) fn parse(text: &str, group: &str) -> Result<BTreeMap<TopicPartition, 
     }
 
     if offsets.is_empty() {
-        Err(format!("it has no offsets for group {group}"))
+        Err(format!("the file has no offsets for group {group}"))
     } else {
         Ok(offsets)
     }

@@ -79,27 +79,27 @@ pub(crate) struct ResetOffsets {
 #[group(required = true, multiple = false)]
 #[command(next_help_heading = "Target offset (choose one)")]
 struct TargetArgs {
-    /// The earliest available offset
+    /// Reset to the earliest available offset
     #[arg(long)]
     to_earliest: bool,
 
-    /// The latest offset, so that only new records are consumed
+    /// Reset to the latest offset, so that only new records are consumed
     #[arg(long)]
     to_latest: bool,
 
-    /// The current offset, or the latest offset for partitions without one
+    /// Keep the current offset, or use the latest offset for partitions without one
     #[arg(long)]
     to_current: bool,
 
-    /// This offset
+    /// Reset to this offset
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
 
-    /// The first record at or after this time; UTC unless a time zone is given
+    /// Reset to the first record at or after this time; UTC unless a time zone is given
     #[arg(long, value_name = "TIME", value_parser = recent_time)]
     to_datetime: Option<i64>,
 
-    /// The first record not older than this, such as 2h, 7d or PT2H
+    /// Reset to the first record that is not older than this, such as 2h, 7d or PT2H
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     by_duration: Option<i64>,
 
@@ -107,7 +107,7 @@ struct TargetArgs {
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
 
-    /// The offsets in a file: lines of topic,partition,offset
+    /// Reset to the offsets in this file, which has lines of topic,partition,offset
     #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
 }

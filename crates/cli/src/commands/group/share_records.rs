@@ -78,7 +78,7 @@ pub(crate) fn print_ranges(output: &mut Output, states: &States) -> Result<(), F
     }
     if ranges.len() > ROWS_MAX {
         output.line(format!(
-            "and {} more ranges, which --json lists",
+            "and {} more offset ranges, which --json lists",
             ranges.len() - ROWS_MAX
         ))?;
     }

@@ -74,8 +74,8 @@ impl Report {
             return Ok(());
         };
         self.line(format!(
-            "{} has a journal, so its node is running or has not stopped cleanly. The next startup \
-             restores the ends of its segments; do not delete anything before then.",
+            "{} has a journal (a write-ahead log), so its node is running or has not stopped cleanly. The next \
+             startup restores the latest records of its segments from the journal; do not delete anything before then.",
             directory.display()
         ))
     }

@@ -27,7 +27,9 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
                 listed(reasons)
             )
         }
-        Error::AlreadyFinished => format!("{error}; `klamm migrate compare` compares both sides"),
+        Error::AlreadyFinished => {
+            format!("{error}; `klamm migrate compare` compares the two clusters")
+        }
         Error::OutdatedCopies(topics) => {
             let deletions = topics
                 .iter()
@@ -58,7 +60,7 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
         ),
         Error::GaveUp(reason) => return gave_up(failure(*reason, new_servers)),
         Error::Unsettled(problems) => format!(
-            "the new cluster accepts writes, but keep the clients stopped until this is fixed and the \
+            "the new cluster accepts writes, but keep the clients stopped until these problems are fixed and the \
              command succeeds:{}",
             listed(problems)
         ),

@@ -35,7 +35,7 @@ impl Migrate {
         show_plan(&outlook.plan, output)?;
         if !self.execute {
             return output.line(
-                "Nothing was changed; add --execute to copy. That only reads the old cluster.",
+                "Nothing was changed; add --execute to copy. Copying does not change the old cluster.",
             );
         }
         output.flush()?;

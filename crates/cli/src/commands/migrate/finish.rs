@@ -51,7 +51,7 @@ pub(super) struct Finish {
     compare: Compare,
 }
 
-/// Compare both sides: every record, the groups' offsets, settings, ACLs, quotas and schemas
+/// Compare the old and the new cluster: every record, the groups' offsets, settings, ACLs, quotas and schemas
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:

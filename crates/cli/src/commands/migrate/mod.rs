@@ -33,7 +33,7 @@ pub(crate) struct Migrate {
     #[command(subcommand)]
     step: Option<Step>,
 
-    /// Copy, and keep the copies up to date until the migration is finished; the old cluster is only read
+    /// Copy the topics, and keep the copies up to date until the migration is finished; the old cluster is only read
     #[arg(short = 'x', long)]
     execute: bool,
 

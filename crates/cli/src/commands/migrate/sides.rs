@@ -25,7 +25,7 @@ pub(super) struct Clusters {
     #[arg(long, value_name = "URL")]
     from_registry: Option<String>,
 
-    /// A file with that registry's basic.auth.user.info and schema.registry.ssl.*
+    /// A file with the old registry's basic.auth.user.info and schema.registry.ssl.*
     #[arg(long, value_name = "FILE", requires = "from_registry")]
     from_registry_config: Option<PathBuf>,
 
@@ -37,11 +37,11 @@ pub(super) struct Clusters {
     #[arg(long, value_name = "FILE", requires = "to")]
     to_config: Option<PathBuf>,
 
-    /// The old cluster's schema registry
+    /// The new cluster's schema registry
     #[arg(long, value_name = "URL", requires_all = ["to", "from_registry"])]
     to_registry: Option<String>,
 
-    /// The equivalent of --from-registry-config for the new registry
+    /// A file with the new registry's basic.auth.user.info and schema.registry.ssl.*
     #[arg(long, value_name = "FILE", requires = "to_registry")]
     to_registry_config: Option<PathBuf>,
 }

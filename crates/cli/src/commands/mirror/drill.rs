@@ -21,7 +21,7 @@ pub(super) struct Drill {
     #[command(flatten)]
     file: FileOptions,
 
-    /// Fail if more offsets than this are not copied, or if their number is unknown
+    /// Fail if a failover would lose more offsets than this, or if their number is unknown
     #[arg(long, value_name = "N")]
     max_lost: Option<u64>,
 
@@ -73,7 +73,7 @@ impl Drill {
                 counted(problems as u64, "problem")
             ))),
             Some(max) if lost.is_none_or(|lost| lost > max) => Err(Failure::new(format!(
-                "a failover now could lose more than --max-lost {max}"
+                "a failover now could lose more offsets than --max-lost {max} allows"
             ))),
             _ => Ok(()),
         }

@@ -42,7 +42,8 @@ pub(super) fn render(report: &Report, tense: Tense) -> String {
     if tense == Tense::Past && !report.active_groups.is_empty() {
         let groups = report.active_groups.join(", ");
         lines.push(format!(
-            "These groups still have members in the source, whose later commits are not copied: {groups}"
+            "These groups still have members in the source cluster, and any offsets that they commit from now on \
+             are not copied: {groups}"
         ));
     }
 

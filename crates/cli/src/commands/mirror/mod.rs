@@ -76,7 +76,7 @@ struct FileOptions {
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 
-    /// Only the flows into these clusters
+    /// Only the replication flows into these clusters
     #[arg(long, value_name = "ALIAS", num_args = 1.., value_delimiter = ',')]
     clusters: Vec<String>,
 }
@@ -141,7 +141,7 @@ async fn announce(node: &Node, flows: &[Flow]) {
 
     let names: Vec<_> = flows.iter().map(Flow::to_string).collect();
     let work = if names.is_empty() {
-        "heartbeats only, no flow is enabled".to_owned()
+        "heartbeats only, no replication flow is enabled".to_owned()
     } else {
         names.join(", ")
     };
@@ -174,7 +174,7 @@ impl FileOptions {
         if flows.is_empty() {
             let target = self.clusters.first().map_or("TARGET", String::as_str);
             return Err(Failure::new(format!(
-                "{} has no line SOURCE->{target}.enabled = true",
+                "no replication flow is enabled: {} has no line SOURCE->{target}.enabled = true",
                 self.config.display()
             )));
         }

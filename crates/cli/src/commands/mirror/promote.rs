@@ -18,7 +18,8 @@ use crate::terminal::printable::printable;
 use crate::terminal::quantities::duration_or_seconds;
 use crate::terminal::question::{Caution, listed};
 
-/// Fail over to an exact mirror: fence the source, copy the remaining records, and make the copies writable
+/// Fail over to a mirror created with --exact: stop writes to the source, copy the remaining records, and make the
+/// copies writable
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -35,11 +36,11 @@ pub(super) struct Promote {
     #[command(flatten)]
     file: FileOptions,
 
-    /// Promote even if the source cannot be reached or copied to its end
+    /// Promote even if the source is unreachable or cannot be copied completely; records that were not copied are lost
     #[arg(long)]
     force: bool,
 
-    /// Promote although share groups would receive finished records again
+    /// Promote even if acknowledged records would be redelivered to share groups
     #[arg(long)]
     allow_duplicates: bool,
 
@@ -47,7 +48,7 @@ pub(super) struct Promote {
     #[arg(long)]
     reverse: bool,
 
-    /// Unfence the source after a failed promotion
+    /// Let the source accept writes again after a failed promotion
     #[arg(long, conflicts_with_all = ["force", "reverse", "json", "dry_run"])]
     cancel: bool,
 
@@ -138,7 +139,7 @@ impl Promote {
         match (chosen.is_empty(), has_promoted) {
             (false, _) => Ok(chosen),
             (true, true) => Err(Failure::new(format!(
-                "cluster {target} is already promoted; to fail back, specify the other one with --clusters"
+                "cluster {target} is already promoted; to fail back, specify the other cluster with --clusters"
             ))),
             (true, false) => Err(Failure::new(format!(
                 "cluster {target} has no mirrored topics to promote; `klamm mirror --exact` creates them"
@@ -202,7 +203,8 @@ impl Promote {
             format!("Cluster {source} is fenced.\n")
         } else {
             format!(
-                "Cluster {source} is NOT fenced. Keep `klamm mirror --exact` running: it fences {source} as soon as it can.\n"
+                "Cluster {source} is NOT fenced. Keep `klamm mirror --exact` running: it will stop {source} from \
+                 accepting writes as soon as it can.\n"
             )
         };
 

@@ -108,7 +108,7 @@ impl AcceptLoss {
             && losses::plan(&take_survey(admin).await?, is_wanted).accepted != plan.accepted
         {
             return Err(Failure::new(
-                "the repairs progressed in the meantime, so nothing was accepted; run the command again",
+                "replica repairs made progress in the meantime, so no loss was accepted; run the command again",
             ));
         }
         Ok(losses::accept(admin, plan).await?)
@@ -117,7 +117,7 @@ impl AcceptLoss {
     fn print(&self, output: &mut Output, plan: &Plan, survey: &Survey) -> Result<(), Failure> {
         for flaw in &plan.under_repair {
             output.line(format!(
-                "skipped, because its replica is being repaired: {flaw}"
+                "skipped this damaged range, because its replica is being repaired: {flaw}"
             ))?;
         }
         // A broker lists only some of many flaws, and counts the rest.
@@ -128,7 +128,9 @@ impl AcceptLoss {
             ));
         }
         if plan.accepted.is_empty() {
-            return output.line("there is no loss to accept");
+            return output.line(
+                "there is no loss to accept: no lost offsets are waiting to be acknowledged",
+            );
         }
 
         let mut table = Table::new(&["PARTITION", ">BROKER", "OFFSETS", "STATE", "CAUSE"]);

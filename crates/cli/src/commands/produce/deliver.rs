@@ -232,8 +232,9 @@ impl<'a> Deliverer<'a> {
             self.is_placement_watched = false;
             self.progress.clear();
             note(&format!(
-                "{position}: the input assigns its keys to other partitions than producers choose in {}, \
-                 so a key may end up in two partitions; omit \"partition\", or use klamm topic copy",
+                "{position}: the partitions in the input differ from those that a producer would choose for the \
+                 same keys in topic {}, so a key may end up in two partitions; omit \"partition\", or use \
+                 klamm topic copy",
                 self.topic
             ));
         }
@@ -314,15 +315,16 @@ fn not_sent(position: InputPosition<'_>, error: SendError) -> Failure {
             topic,
             code: ErrorCode::POLICY_VIOLATION,
         } => Failure::new(format!(
-            "topic {topic} does not exist, and a topic rule prevents its creation; klamm topic create \
-             says why"
+            "topic {topic} does not exist, and a topic rule prevents its creation; run klamm topic create to see \
+             which rule"
         )),
         SendError::UnknownTopic { topic, code } => {
             Failure::new(format!("topic {topic}: {}", explain_code(code)))
         }
         SendError::Lookup { source, .. } => source.into(),
         SendError::TooLarge { size, .. } => Failure::new(format!(
-            "{position}: {error}; allow more with --property max.request.size={size}, and with the topic's max.message.bytes"
+            "{position}: {error}; raise the limit with --property max.request.size={size}, and raise the topic's \
+             max.message.bytes too"
         )),
         SendError::NoSuchPartition { .. } => Failure::new(format!("{position}: {error}")),
         _ => Failure::new(error.to_string()),

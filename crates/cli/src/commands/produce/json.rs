@@ -31,7 +31,7 @@ type Fields<'l> = BTreeMap<String, &'l RawValue>;
 /// Why a line is no record.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(crate) enum JsonError {
-    #[error("it is not valid JSON: {0}")]
+    #[error("the line is not valid JSON: {0}")]
     Syntax(String),
     #[error(
         "character {0} is not valid UTF-8, which JSON requires; convert the file with iconv -t UTF-8"
@@ -39,9 +39,11 @@ pub(crate) enum JsonError {
     Encoding(usize),
     #[error("each JSON object must be on a single line; convert the file with jq -c . FILE")]
     SeveralLines,
-    #[error("it is a JSON array, not one record per line; convert the file with jq -c '.[]' FILE")]
+    #[error(
+        "the input is a JSON array, not one record per line; convert the file with jq -c '.[]' FILE"
+    )]
     Array,
-    #[error("it is not a JSON object such as {{\"key\": \"k\", \"value\": \"v\"}}")]
+    #[error("the line is not a JSON object such as {{\"key\": \"k\", \"value\": \"v\"}}")]
     NotAnObject,
     #[error(
         "unknown field '{0}': valid fields are key, value, headers, partition, timestamp, key_base64, \
@@ -383,13 +385,13 @@ mod tests {
     #[test]
     fn what_is_wrong_is_named() {
         let table = [
-            ("7", "it is not a JSON object"),
+            ("7", "the line is not a JSON object"),
             ("[]", "jq -c '.[]'"),
             ("[", "jq -c '.[]'"),
             ("{", "on a single line"),
             (
                 "key: 1",
-                "it is not valid JSON: expected value at character 1",
+                "the line is not valid JSON: expected value at character 1",
             ),
             (r#"{"vlaue":"x"}"#, "unknown field 'vlaue'"),
             (

@@ -104,11 +104,11 @@ struct InputArgs {
     #[arg(short = 'Z', long, value_name = "TEXT", value_parser = unescape)]
     null_marker: Option<Bytes>,
 
-    /// Every line is a JSON object
+    /// Read each line as a JSON object that describes a record; see below
     #[arg(short = 'J', long, conflicts_with_all = ["key_separator", "headers_separator", "null_marker", "whole_files"])]
     json: bool,
 
-    /// Every file is the value of one record
+    /// Send each file as the value of one record
     #[arg(long, requires = "files", conflicts_with_all = ["delimiter", "key_separator", "headers_separator"])]
     whole_files: bool,
 }
@@ -135,7 +135,7 @@ struct RecordArgs {
     #[arg(long, value_name = "NAME", value_parser = placement::choice_parser(), conflicts_with_all = ["partition", "due"])]
     partitioner: Option<PartitionerChoice>,
 
-    /// The timestamp for records that have none in the input: a datetime, milliseconds since 1970, or an age
+    /// The timestamp for records that have none in the input: a datetime, milliseconds since 1970, or an age such as 2h
     #[arg(long, value_name = "TIME", value_parser = |text: &str| time::parse_time(text, time::now_ms()))]
     timestamp: Option<i64>,
 }
@@ -143,11 +143,12 @@ struct RecordArgs {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "How records are sent")]
 struct DeliveryArgs {
-    /// Compress batches with none, gzip, snappy, lz4 or zstd
+    /// Compress batches with none, gzip, snappy, lz4 or zstd [default: none]
     #[arg(short = 'z', long, value_name = "CODEC")]
     compression: Option<String>,
 
-    /// Replicas that must acknowledge a record: 0 none, 1 the leader, all in-sync replicas
+    /// The replicas that must acknowledge a record: none (0), the leader (1), or all in-sync replicas (all) [default:
+    /// all]
     #[arg(long, value_name = "0|1|all")]
     acks: Option<String>,
 

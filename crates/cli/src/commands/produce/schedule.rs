@@ -15,7 +15,8 @@ use crate::terminal::failure::{Failure, note};
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Delayed delivery (see klamm schedule)")]
 pub(super) struct ScheduleArgs {
-    /// Deliver each record this long after it is written, such as 90s or 2h; it goes to TOPIC.scheduled
+    /// Deliver each record this long after it is written, such as 90s or 2h; until then, it waits in the topic
+    /// TOPIC.scheduled
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration, group = "due")]
     delay: Option<i64>,
 
@@ -23,7 +24,7 @@ pub(super) struct ScheduleArgs {
     #[arg(long, value_name = "TIME", value_parser = due_time, group = "due")]
     deliver_at: Option<i64>,
 
-    /// An id for the record; a later record with the same key and id replaces it
+    /// An id for the delayed record; a later record with the same key and id replaces it
     #[arg(long, value_name = "TEXT", requires = "due")]
     schedule_id: Option<String>,
 }
@@ -117,7 +118,8 @@ impl ScheduleArgs {
                 .is_ok_and(|count| count == 0)
         {
             note(&format!(
-                "no scheduler serves {} yet; start one with klamm schedule run or klamm dev",
+                "no scheduler serves {} yet, so delayed records will not be delivered; start one with klamm \
+                 schedule run or klamm dev",
                 route.topic
             ));
         }

@@ -19,12 +19,12 @@ const WARNING_PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Schema registry")]
 pub(super) struct SchemaArgs {
-    /// Encode JSON values with this schema: an .avsc, .json or .proto file, which is then registered, or latest, or
-    /// a version number
+    /// Encode JSON values with this schema: a version number, 'latest', or an .avsc, .json or .proto file, which is
+    /// then registered
     #[arg(long, value_name = "FILE|VERSION")]
     schema: Option<String>,
 
-    /// The same for keys, under the subject TOPIC-key
+    /// Like --schema, but for keys, under the subject TOPIC-key
     #[arg(long, value_name = "FILE|VERSION")]
     key_schema: Option<String>,
 
@@ -32,7 +32,7 @@ pub(super) struct SchemaArgs {
     #[arg(long, value_name = "NAME", requires = "schema")]
     subject: Option<String>,
 
-    /// The Protobuf message of values [default: the first]
+    /// The Protobuf message type of values [default: the first]
     #[arg(long, value_name = "NAME", requires = "schema")]
     message: Option<String>,
 

@@ -264,7 +264,7 @@ mod tests {
         assert_eq!(values(&records), [b"1"]);
         let failure = failure.unwrap();
         assert!(
-            failure.contains("a, line 2: it is not valid JSON"),
+            failure.contains("a, line 2: the line is not valid JSON"),
             "{failure}"
         );
     }

@@ -20,7 +20,9 @@ pub(crate) struct TextFormat {
 /// Why a line is no record.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(crate) enum TextError {
-    #[error("there is no '{0}' after the headers; an empty list of headers needs it too")]
+    #[error(
+        "there is no '{0}' after the headers; this separator is required even if the record has no headers"
+    )]
     NoHeadersSeparator(String),
     #[error(
         "there is no '{0}' after the key; specify another --key-separator, or omit it for records without \

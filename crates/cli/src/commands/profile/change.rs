@@ -53,7 +53,7 @@ pub(crate) struct Use {
     none: bool,
 }
 
-/// Change some settings of a profile; an empty value removes one
+/// Change some settings of a profile; an empty value removes the setting
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -180,7 +180,7 @@ impl Delete {
             .confirm(|| format!("Profile {name} and its stored credentials will be deleted."))?;
         if Profile::default_name()?.as_ref() == Some(name) {
             Profile::set_default(None)?;
-            note("it was the default profile, so commands now use none");
+            note("this was the default profile, so commands now use no profile by default");
         }
         std::fs::remove_file(&path).context(|| format!("cannot delete {}", path.display()))?;
         output.line(format!("deleted profile {name}"))
@@ -193,7 +193,8 @@ impl Settings {
             let left_out = draft.import(path)?;
             if !left_out.is_empty() {
                 note(&format!(
-                    "ignored, because a profile stores only addresses, credentials and timeouts: {}",
+                    "these settings were ignored, because a profile stores only addresses, credentials and \
+                     timeouts: {}",
                     left_out.join(", ")
                 ));
             }
@@ -222,8 +223,11 @@ impl Settings {
         if let Some(user) = &self.user {
             let password = match &self.password_file {
                 Some(path) => read_password(path)?,
-                None => ask_secret(&format!("Password of {user}: "))?
-                    .ok_or_else(|| Failure::usage("--user needs a terminal, or --password-file"))?,
+                None => ask_secret(&format!("Password of {user}: "))?.ok_or_else(|| {
+                    Failure::usage(
+                        "--user needs a terminal to prompt for the password, or --password-file",
+                    )
+                })?,
             };
             draft.log_in(user, &password);
         }

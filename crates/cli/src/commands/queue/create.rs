@@ -26,7 +26,8 @@ pub(crate) struct Create {
     /// The name of the topic, and of the workers' share group
     name: String,
 
-    /// The partition count of the topic and the inbox [default: the brokers' default]
+    /// The partition count of the queue's topic, and of its inbox topic for delayed jobs [default: the brokers'
+    /// default]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
 
@@ -34,11 +35,11 @@ pub(crate) struct Create {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
-    /// Also create the inbox NAME.scheduled for delayed jobs
+    /// Also create the inbox topic NAME.scheduled for delayed jobs
     #[arg(long)]
     inbox: bool,
 
-    /// A setting of the group or of the topic
+    /// A setting of the share group or of the topic; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
 
@@ -50,7 +51,7 @@ pub(crate) struct Create {
     connection: Connection,
 }
 
-/// Add partitions to a queue and its inbox
+/// Add partitions to a queue's topic, and to its inbox topic for delayed jobs
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm queue grow mails --partitions 12")]
 pub(crate) struct Grow {

@@ -16,7 +16,7 @@ Examples:
 
 A queue cannot be deleted while a worker or `klamm schedule run` is serving it.";
 
-/// Delete a queue with its jobs, its dead-letter records, its inbox and its groups
+/// Delete a queue with its jobs, its dead-letter records, its inbox topic and its groups
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Delete {

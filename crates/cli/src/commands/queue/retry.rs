@@ -28,7 +28,7 @@ A waiting job keeps its delivery count. A dead-letter record is redriven as a
 new job with the same key, value and headers, and is then deleted. One that was
 already redriven from the console is only deleted.";
 
-/// Retry waiting jobs immediately, or redrive dead-letter records
+/// Retry jobs now instead of after their retry delay, or redrive dead-letter records to the queue
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Retry {
@@ -39,7 +39,7 @@ pub(crate) struct Retry {
     #[arg(long)]
     dead: bool,
 
-    /// Delete dead-letter records that do not contain their job, instead of stopping
+    /// Delete dead-letter records that do not contain a copy of the original job, instead of failing
     #[arg(long, requires = "dead")]
     discard_incomplete: bool,
 
@@ -79,7 +79,7 @@ impl Retry {
         let returned = redrive.run(&producer, queue).await?;
         if returned.is_unchecked {
             note(&format!(
-                "warning: without READ on {}, dead-letter records that were already redriven cannot be \
+                "warning: without READ permission on {}, dead-letter records that were already redriven cannot be \
                  recognised, and will run again",
                 queue.name()
             ));

@@ -49,7 +49,7 @@ pub(crate) struct AddVoter {
     #[arg(long, value_name = "NAME", default_value = "CONTROLLER")]
     listener_name: String,
 
-    /// Its metadata directory [default: looked up among the observers]
+    /// The id of the controller's metadata directory [default: looked up among the observers]
     #[arg(short, long, value_name = "UUID")]
     directory_id: Option<Uuid>,
 
@@ -134,7 +134,7 @@ async fn observed_directory(admin: &Admin, id: i32) -> Result<Uuid, Failure> {
             && (is_late || !quorum.observers.iter().any(is_node))
         {
             return Err(Failure::new(format!(
-                "node {id} is already a voter; to add another of its disks, specify --directory-id"
+                "node {id} is already a voter; to add it with a different metadata directory, specify --directory-id"
             )));
         }
         if is_late {

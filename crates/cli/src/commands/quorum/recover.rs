@@ -40,7 +40,7 @@ pub(crate) struct Recover {
     #[arg(short, long, value_name = "FILE", required_unless_present_any = ["data", "set"])]
     config: Option<PathBuf>,
 
-    /// A setting; may be repeated
+    /// A controller setting that overrides the file; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 
@@ -181,7 +181,7 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
         .map_or("its end".to_owned(), format_time);
     lines.push(format!(
         "May be lost: all changes after {since}, to topics, settings, users, ACLs and ISRs. The partitions of lost \
-         topics are set aside, and not deleted."
+         topics are moved to the brokers' trash, and not deleted."
     ));
     if !plan.unseen_nodes.is_empty() {
         lines.push(format!(
@@ -196,8 +196,8 @@ fn next_step(done: &Recovery, node_id: i32) -> String {
     if done.voters.len() > 1 {
         let majority = done.voters.len() / 2 + 1;
         format!(
-            "Done. Run this command on other voters too, with --from a copy of this node's directory, until {majority} of \
-             the voters {} are recovered. Start those first, and then all other nodes.",
+            "Done. Run this command on other voters too, passing a copy of this node's metadata directory in \
+             --from, until {majority} of the voters {} are recovered. Start those first, and then all other nodes.",
             listed(&done.voters)
         )
     } else if done.removed_voters.is_empty() {

@@ -25,7 +25,7 @@ pub(crate) struct RemoveVoter {
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     id: i32,
 
-    /// Its metadata directory [default: looked up]
+    /// The id of the voter's metadata directory [default: looked up among the voters]
     #[arg(short, long, value_name = "UUID")]
     directory_id: Option<Uuid>,
 

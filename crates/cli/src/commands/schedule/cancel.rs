@@ -22,7 +22,7 @@ The exit status is 1 if no such record was pending.";
 const NOT_PENDING: &str = "no such record is pending; it has already been delivered or cancelled, \
                            or has a different key or id";
 
-/// Cancel a pending record
+/// Cancel a delayed record that has not been delivered yet
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("record").required(true).args(["id", "entry"]))]
 pub(crate) struct Cancel {
@@ -33,7 +33,7 @@ pub(crate) struct Cancel {
     #[arg(short, long, value_name = "TEXT", conflicts_with = "entry")]
     key: Option<String>,
 
-    /// The record's klamm-schedule-id
+    /// The record's id: its klamm-schedule-id header, as set by klamm produce --schedule-id
     #[arg(long, value_name = "TEXT")]
     id: Option<String>,
 
@@ -69,7 +69,7 @@ impl Cancel {
                 return Err(Failure::new(NOT_PENDING));
             }
             _ => {
-                "The cancellation was written to the inbox, but no scheduler has confirmed it yet. It \
+                "The cancellation was written to the inbox topic, but no scheduler has confirmed it yet. It \
                  takes effect if the record is not due yet."
             }
         };
@@ -97,7 +97,8 @@ impl Cancel {
                 format_time(record.due_ms)
             )),
             None if listing.has_more => end_dry_run(
-                "The record was not found among the next records due. It will be cancelled if it is due later.",
+                "The record was not found among the delayed records that are due soonest, and later ones were \
+                 not searched. If it is due later, it will be cancelled.",
             ),
             None => Err(Failure::new(NOT_PENDING)),
         }

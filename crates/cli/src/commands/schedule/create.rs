@@ -22,7 +22,7 @@ Examples:
 The command is safe to repeat: it creates whatever is missing, and corrects
 settings and partition counts.";
 
-/// Create a topic's inbox, dead-letter topic and changelogs
+/// Create the topics for delayed delivery to a topic: an inbox, a dead-letter topic and changelogs
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Create {

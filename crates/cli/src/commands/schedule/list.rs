@@ -34,7 +34,7 @@ pub(crate) struct List {
     #[arg(short, long, value_name = "TEXT")]
     key: Option<String>,
 
-    /// Only records with this klamm-schedule-id
+    /// Only records with this id in their klamm-schedule-id header
     #[arg(long, value_name = "TEXT")]
     id: Option<String>,
 
@@ -91,7 +91,8 @@ impl List {
             && (schedule.schedulers == 0 || schedule.unread_age_ms > UNREAD_AGE_MS_MAX)
         {
             note(&format!(
-                "no scheduler has read the last {} offsets of the inbox yet, so they are not listed",
+                "no scheduler has read the last {} offsets of the inbox topic yet, so those delayed records are \
+                 not listed",
                 schedule.unread
             ));
         }

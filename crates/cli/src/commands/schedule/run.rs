@@ -32,7 +32,7 @@ take over from each other. --property also accepts Streams settings.";
 /// More instances on one folder are a mistake in a script.
 const INSTANCES_PER_FOLDER_MAX: u32 = 64;
 
-/// Deliver the records of an inbox when they are due
+/// Run a scheduler, which delivers delayed records from the inbox topic to the target topic when they are due
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Run {
@@ -84,7 +84,7 @@ impl Run {
         }
 
         let mut serving = format!(
-            "the scheduler delivers from {} to {}",
+            "the scheduler delivers delayed records from {} to {}",
             config.inbox.name(),
             config.target
         );

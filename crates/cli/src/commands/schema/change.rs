@@ -297,7 +297,7 @@ async fn note_missing_references(client: &Client, subject: &str, schema: &Schema
             )
         });
         note(&format!(
-            "the latest version of {subject} refers to other subjects, so a similar schema file needs {}",
+            "the latest version of {subject} refers to other subjects, so your schema file may need {}",
             Vec::from_iter(options).join(" ")
         ));
     }

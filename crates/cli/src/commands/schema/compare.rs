@@ -50,9 +50,9 @@ fn side(text: &str) -> Result<Side, &'static str> {
     if text.contains('.') {
         return Ok(Side::File(text.into()));
     }
-    Version::parse(text)
-        .map(Side::Version)
-        .map_err(|_| "expected latest, a number from 1, or an .avsc, .proto or .json file")
+    Version::parse(text).map(Side::Version).map_err(
+        |_| "expected latest, a version number (1 or higher), or an .avsc, .proto or .json file",
+    )
 }
 
 impl Compare {

@@ -45,7 +45,7 @@ impl Version {
         match text.parse() {
             _ if text == "latest" => Ok(Self::Latest),
             Ok(number @ 1..) => Ok(Self::Number(number)),
-            _ => Err("expected latest, or a number from 1"),
+            _ => Err("expected latest, or a version number (1 or higher)"),
         }
     }
 

@@ -19,7 +19,7 @@ const REQUESTS_IN_FLIGHT: usize = 16;
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm schema list\n  klamm schema list orders --json")]
 pub(crate) struct List {
-    /// Only the subjects that begin with this
+    /// Only subjects that begin with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     prefix: String,
 
@@ -44,7 +44,7 @@ pub(crate) struct Show {
     #[arg(required_unless_present = "id")]
     subject: Option<String>,
 
-    /// A number, or latest
+    /// The version to show: a number, or latest
     #[arg(long, default_value = "latest", value_parser = Version::parse)]
     version: Version,
 

@@ -83,7 +83,8 @@ impl Reset {
         let changelogs = application.changelogs();
         for topic in changelogs {
             output.line(format!(
-                "keep topic {topic}; an application version without that store will abandon its state"
+                "keep topic {topic}; a version of the application that lacks this changelog's store will no \
+                 longer use the state in it"
             ))?;
         }
         output.flush()?;

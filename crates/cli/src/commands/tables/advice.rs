@@ -13,22 +13,24 @@ impl From<Error> for Failure {
             Error::Cluster(error) => error.into(),
             Error::Catalog(error) => error.into(),
             Error::NoTable(_) => Self::new(format!("{error}; klamm table list shows all tables")),
-            Error::SeveralConnectors(_) => {
-                Self::new(format!("{error}; change them with klamm connect"))
-            }
-            Error::FixedSetting(_) => {
-                Self::usage(format!("{error}; use klamm table delete and create"))
-            }
+            Error::SeveralConnectors(_) => Self::new(format!(
+                "{error}; manage the connectors with klamm connect instead"
+            )),
+            Error::FixedSetting(_) => Self::usage(format!(
+                "{error}; use klamm table delete, and then klamm table create"
+            )),
             Error::BeyondEnd {
                 topic,
                 partition,
                 offset,
             } => Self::usage(format!(
-                "--from has {partition}:{offset}, which is beyond the end of {topic}"
+                "--from specifies {partition}:{offset}, which is beyond the end of {topic}"
             )),
-            Error::NoRecords(_) => Self::new(format!("{error}; klamm table drop removes it")),
+            Error::NoRecords(_) => Self::new(format!(
+                "{error}; to remove the table, use klamm table drop"
+            )),
             Error::MissingRecords { .. } => {
-                Self::new(format!("{error}; --allow-missing accepts that"))
+                Self::new(format!("{error}; add --allow-missing to rebuild it anyway"))
             }
             Error::NotReplaced {
                 table,

@@ -26,7 +26,7 @@ pub(crate) struct Create {
     /// The topic
     topic: String,
 
-    /// The table [default: default.TOPIC, with _ for dots and dashes]
+    /// The table's name [default: default.TOPIC, with _ for dots and dashes]
     #[arg(long, value_name = "NAMESPACE.TABLE")]
     name: Option<String>,
 

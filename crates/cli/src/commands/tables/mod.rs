@@ -66,7 +66,7 @@ impl Delete {
         let name = &all.only(&self.topic)?.status.connector;
         self.caution.confirm(|| {
             format!(
-                "The table of {} will receive no further records.",
+                "The Iceberg table of {} will receive no further records.",
                 self.topic
             )
         })?;

@@ -21,7 +21,7 @@ use crate::terminal::failure::{Context, Failure, note};
 
 #[derive(Args, Debug)]
 pub(super) struct Options {
-    /// Write one row per record, or one per key [default: upsert for CDC and compacted topics]
+    /// Write one row per record (append), or one per key (upsert) [default: upsert for CDC and compacted topics]
     #[arg(long, value_parser = ["append", "upsert"])]
     mode: Option<String>,
 
@@ -41,7 +41,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "LIST")]
     with: Option<String>,
 
-    /// The partitions of a new table, such as 'day(placed), bucket(16, id)'
+    /// The partition spec of a new table, such as 'day(placed), bucket(16, id)'
     #[arg(long, value_name = "LIST")]
     partition_by: Option<String>,
 

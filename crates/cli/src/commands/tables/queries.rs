@@ -61,8 +61,8 @@ impl Catalog {
         }
         if self.named()?.is_none() && !worker.is_local()? {
             return Err(Failure::usage(
-                "the catalog of klamm dev is a directory on this machine, but the worker runs on another; \
-                 specify a catalog with --catalog",
+                "the Iceberg catalog of klamm dev is a directory on this machine, but the Connect worker runs on \
+                 another; specify a catalog with --catalog",
             ));
         }
         self.setting("--catalog").await.map(Some)
@@ -94,7 +94,8 @@ impl Catalog {
             // Only the workers have to reach a catalog that the user names.
             None if named.is_some() => Ok(("iceberg.catalog.uri", url.to_owned())),
             None => Err(Failure::new(format!(
-                "the catalog of klamm dev is not at {DEV_URL}; start it, or specify a catalog with {option}"
+                "the Iceberg catalog of klamm dev is not running at {DEV_URL}; start klamm dev, or specify a \
+                 catalog with {option}"
             ))),
         }
     }

@@ -88,7 +88,9 @@ impl Rebuild {
 
 fn show(progress: Progress<'_>, table: &str, successor: &str) {
     note(&match progress {
-        Progress::Begun => format!("filling {successor} while readers continue to use {table}"),
+        Progress::Begun => {
+            format!("filling the new table {successor} while readers continue to use {table}")
+        }
         Progress::Behind {
             left,
             problem: None,

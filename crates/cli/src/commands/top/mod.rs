@@ -46,7 +46,7 @@ pub(crate) struct Top {
     #[arg(short = 'n', long, value_name = "N")]
     count: Option<u64>,
 
-    /// Only this table
+    /// Show only this table
     #[arg(long, value_name = "TABLE", conflicts_with = "json")]
     only: Option<Part>,
 

@@ -11,7 +11,7 @@ use crate::terminal::printable::printable;
 use crate::terminal::rights;
 use crate::terminal::table::Table;
 
-const KEYS: &str = "keys: all, brokers, topics, groups, clients; in, out; quit";
+const KEYS: &str = "keys: (a)ll (b)rokers (t)opics (g)roups (c)lients; sort by (i)n (o)ut; (q)uit";
 /// The columns beside a name take about this much of a line.
 const NUMBERS_WIDTH: usize = 48;
 const NAME_WIDTH_MIN: usize = 20;

@@ -61,6 +61,7 @@ pub(crate) struct CopyTopic {
     to_profile: Option<String>,
 
     /// Where to start: an offset, -N for the last N records of each partition, or a time such as 2h or a datetime
+    /// [default: the beginning]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true, value_parser = Position::parse)]
     from: Option<Position>,
 

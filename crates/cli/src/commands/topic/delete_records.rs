@@ -39,7 +39,8 @@ pub(crate) struct DeleteRecords {
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present = "plan", requires = "before")]
     topics: Vec<TopicPartitions>,
 
-    /// The first record to keep: an offset, end, a datetime, an age such as 30d, or @ followed by ms since 1970
+    /// Delete the records before this position: an offset, end, a datetime, an age such as 30d, or @ followed by ms
+    /// since 1970
     #[arg(long, value_name = "WHERE", value_parser = Before::parse)]
     before: Option<Before>,
 

@@ -32,8 +32,8 @@ pub(crate) struct Offsets {
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse)]
     topics: Vec<TopicPartitions>,
 
-    /// The first record at or after this time: a datetime, milliseconds since 1970 or an age such as 2h;
-    /// max-timestamp finds the record with the highest timestamp
+    /// Show the offset of the first record at or after this time: a datetime, milliseconds since 1970 or an age such as
+    /// 2h; max-timestamp finds the record with the highest timestamp
     #[arg(long, value_name = "TIME", value_parser = spec)]
     at: Option<OffsetSpec>,
 

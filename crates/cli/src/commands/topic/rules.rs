@@ -19,7 +19,7 @@ Examples:
 
 Rules are set with klamm apply; see klamm manual topic-rules.";
 
-/// List the topic rules, and the topics that violate them
+/// List the cluster's topic rules (policies for topics), and the topics that violate them
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Rules {

@@ -28,7 +28,7 @@ pub(crate) struct Undelete {
     /// Name of the deleted topic
     topic: String,
 
-    /// Its id, as klamm trash list shows it
+    /// The topic id, as klamm trash list shows it; needed if several deleted topics have this name
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     id: Option<String>,
 
@@ -79,7 +79,7 @@ impl Undelete {
         match &topics[..] {
             [only] => Ok(only.clone()),
             [] => Err(Failure::new(format!(
-                "no such topic {name} is in the trash; `klamm trash list` shows its contents, and `klamm \
+                "no matching topic {name} is in the trash; `klamm trash list` shows its contents, and `klamm \
                  restore` restores a topic from a backup"
             ))),
             several => {

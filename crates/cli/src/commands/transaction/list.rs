@@ -20,7 +20,7 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct List {
-    /// Only those in this state; may be repeated. States: Empty, Ongoing, PrepareCommit, CompleteAbort ...
+    /// Only transactions in this state, such as Empty, Ongoing, PrepareCommit or CompleteAbort; may be repeated
     #[arg(long, value_name = "STATE")]
     state: Vec<String>,
 
@@ -28,7 +28,7 @@ pub(crate) struct List {
     #[arg(long, value_name = "REGEX")]
     pattern: Option<String>,
 
-    /// Only those whose transaction began longer ago than this
+    /// Only transactions that began longer ago than this, such as 15m
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     longer_than: Option<i64>,
 

@@ -23,7 +23,7 @@ Examples:
   klamm trash list
   klamm trash list --json";
 
-/// List deleted topics, and other directories that brokers have set aside
+/// List deleted topics, stray replicas and truncated segments that brokers keep in their trash
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct List {

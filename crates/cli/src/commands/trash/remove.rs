@@ -133,7 +133,8 @@ impl Remove {
     fn choose<'t>(&self, broker: i32, trash: &'t Trash, gone: &[String]) -> BrokerSelection<'t> {
         if self.strays && trash.omitted_folders > 0 {
             note(&format!(
-                "broker {broker} listed only some of its directories: repeat this command"
+                "broker {broker} listed only some of the directories in its trash; repeat this command to remove \
+                 the rest"
             ));
         }
 

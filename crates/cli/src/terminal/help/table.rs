@@ -74,7 +74,7 @@ const WATCHES: &[Right] = &[
 const WATCHES_GROUPS: &[Right] = &[Group("DESCRIBE"), Topic("DESCRIBE")];
 const ALTERS: &[Right] = &[Whole("ALTER"), Topic("DESCRIBE")];
 const MOVES: &[Right] = &[
-    Whole("DESCRIBE and DESCRIBE_CONFIGS (and ALTER and ALTER_CONFIGS, to act)"),
+    Whole("DESCRIBE and DESCRIBE_CONFIGS (and ALTER and ALTER_CONFIGS, to make changes)"),
     Topic("DESCRIBE and DESCRIBE_CONFIGS (and ALTER_CONFIGS, to throttle)"),
 ];
 const CONFIGURES: &[Right] = &[
@@ -128,7 +128,7 @@ pub(super) const COMMANDS: &[Row] = &[
     row("topic undelete", Acts, Changes, Cluster(ALTERS)),
     row("topic copy", ActsUnlessDryRun, Changes, Cluster(&[Topic("READ and DESCRIBE_CONFIGS (to read) or WRITE and CREATE (to write)")])),
     row("topic offsets", Reads, Shows, Cluster(&[Topic("DESCRIBE")])),
-    row("topic size", Reads, Shows, Cluster(&[Topic("DESCRIBE (and READ, if it is tiered)"), Whole("DESCRIBE")])),
+    row("topic size", Reads, Shows, Cluster(&[Topic("DESCRIBE (and READ, with tiered storage)"), Whole("DESCRIBE")])),
     row("topic delete-records", Plans, Destroys, Cluster(&[Topic("DELETE")])),
     row("topic rules", Reads, Shows, Cluster(&[Whole("DESCRIBE_CONFIGS"), Topic("DESCRIBE and DESCRIBE_CONFIGS")])),
     row("produce", Acts, Changes, Cluster(&[Topic("WRITE (and CREATE, with --create)"), Whole("WRITE on any topic, or IDEMPOTENT_WRITE"), TransactionalId("WRITE")])),
@@ -148,7 +148,7 @@ pub(super) const COMMANDS: &[Row] = &[
     row("queue list", Reads, Shows, Cluster(&[Topic("DESCRIBE"), Group("DESCRIBE and DESCRIBE_CONFIGS")])),
     row("queue peek", Reads, Shows, Cluster(&[Topic("READ"), Group("DESCRIBE and DESCRIBE_CONFIGS")])),
     row("queue describe", Reads, Shows, Cluster(&[Topic("READ and DESCRIBE_CONFIGS"), Group("DESCRIBE and DESCRIBE_CONFIGS")])),
-    row("queue retry", ActsUnlessDryRun, Changes, Cluster(&[Topic("READ, WRITE and DESCRIBE_CONFIGS (and DELETE on the dead letters)"), Group("READ and DESCRIBE_CONFIGS"), TransactionalId("WRITE")])),
+    row("queue retry", ActsUnlessDryRun, Changes, Cluster(&[Topic("READ, WRITE and DESCRIBE_CONFIGS (and DELETE on the dead-letter topic)"), Group("READ and DESCRIBE_CONFIGS"), TransactionalId("WRITE")])),
     row("queue grow", Acts, Changes, Cluster(&[Topic("ALTER and DESCRIBE_CONFIGS"), Group("DESCRIBE and DESCRIBE_CONFIGS")])),
     row("queue delete", Plans, Destroys, Cluster(&[Topic("DELETE and DESCRIBE_CONFIGS"), Group("DELETE and ALTER_CONFIGS")])),
     row("schedule create", Acts, Changes, Cluster(&[Topic("CREATE and DESCRIBE_CONFIGS"), Whole("ALTER")])),

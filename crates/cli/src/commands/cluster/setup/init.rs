@@ -47,7 +47,8 @@ pub(crate) struct Init {
     #[arg(value_name = "HOST", value_delimiter = ',', value_parser = host)]
     brokers: Vec<String>,
 
-    /// The three or five controllers, which are dedicated unless they are brokers too [default: the first three brokers]
+    /// The host names of three or five controllers; a host that is not also a broker becomes a dedicated controller
+    /// [default: the first three brokers]
     #[arg(long, value_name = "HOST,…", value_delimiter = ',', value_parser = host)]
     controllers: Vec<String>,
 
@@ -354,7 +355,7 @@ impl Init {
         let file = |name: &str| self.directory.join(name).display().to_string();
         let mut output = Output::stdout();
         output.line(format!(
-            "Wrote the bundles of cluster {name} ({cluster_id}). Install each on its machine:"
+            "Wrote the installation bundles of cluster {name} ({cluster_id}). Install each on its machine:"
         ))?;
         for machine in &plan.machines {
             let host = &machine.host;
@@ -387,7 +388,8 @@ impl Init {
         let trust_store = file(TRUST_FILE);
         output.line(match (next, &plan.company_ca) {
             (Step::Switch, None) => format!(
-                "Before that step, give every client the new {trust_store}, or it will reject the brokers."
+                "Before the next step of the CA rotation, give every client the new {trust_store}, or it will \
+                 reject the brokers."
             ),
             _ => format!("Clients connect with SASL_SSL and SCRAM-SHA-512, and trust {trust_store}."),
         })?;

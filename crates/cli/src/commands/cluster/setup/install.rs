@@ -221,7 +221,7 @@ impl<'i> Installer<'i> {
         let mut directories = Vec::from_iter(config.log_dirs.iter().map(text_of));
         if ![&[][..], &directories].contains(&&self.options.log_dirs[..]) {
             return Err(Failure::usage(format!(
-                "this node has other data directories; to change them, edit log.dirs in {}",
+                "this node's data directories differ from --log-dirs; to change them, edit log.dirs in {}",
                 config_path.display()
             )));
         }
@@ -426,7 +426,7 @@ impl<'i> Installer<'i> {
             let advice = if is_new {
                 ""
             } else {
-                "; it applies at the next restart"
+                "; the change takes effect when the service is restarted"
             };
             self.output
                 .line(format!("wrote {}{advice}", path.display()))?;

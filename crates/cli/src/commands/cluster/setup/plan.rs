@@ -244,8 +244,8 @@ impl Plan {
         for port in Port::value_variants().iter().map(|port| self.port(*port)) {
             if port < UNPRIVILEGED_PORT_MIN {
                 return Err(Failure::usage(format!(
-                    "the units run without privileges, so they cannot listen on port {port}; \
-                     choose one from {UNPRIVILEGED_PORT_MIN} on"
+                    "the systemd units run without privileges, so they cannot listen on port {port}; choose port \
+                     {UNPRIVILEGED_PORT_MIN} or higher"
                 )));
             }
             if !ports.insert(port) {
@@ -257,7 +257,7 @@ impl Plan {
 
         if self.backup_store.keys().any(|name| name.contains("secret")) {
             return Err(Failure::usage(
-                "--backup-store would show this secret to every machine; use credentials.file=PATH instead",
+                "a secret in --backup-store would be copied to every machine; use credentials.file=PATH instead",
             ));
         }
         match (&self.hosts_of(Service::Backup)[..], &self.backup_location) {

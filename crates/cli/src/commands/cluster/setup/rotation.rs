@@ -18,7 +18,7 @@ pub(super) struct Rotation(u32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Step {
-    /// Create a new CA, and trust both
+    /// Create a new CA, and trust both the old and the new one
     Add,
     /// Issue all certificates from the new CA
     Switch,
@@ -47,7 +47,7 @@ impl Rotation {
             _ if step == next => Ok(Self(self.0 + 1)),
             _ if Some(step) == previous => Ok(self),
             _ => Err(Failure::usage(format!(
-                "the next step is --rotate-ca {}",
+                "the steps of a CA rotation must be run in order; the next step is --rotate-ca {}",
                 next.name()
             ))),
         }
@@ -75,7 +75,7 @@ pub(super) fn check_nodes(plan: &Plan, secrets: &Secrets, next: Rotation) -> Res
 
     let errors = String::from_iter(errors.iter().map(|error| format!("  {error}\n")));
     Err(Failure::new(format!(
-        "not every node is ready for this step:\n{errors}\
+        "not every node is ready for this step of the CA rotation:\n{errors}\
          Install the current bundles on these nodes, and make sure that they are running. \
          --force skips this check."
     )))

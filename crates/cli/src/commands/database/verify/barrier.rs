@@ -107,7 +107,7 @@ impl<'v> Barrier<'v> {
             None => *mark.end.insert(self.end_of(topic).await?),
         };
         let behind = Progress::Behind(format!(
-            "the sink has committed offset {committed} of {end}"
+            "the sink connector has committed offset {committed}, but must reach offset {end}"
         ));
         if mark.short_at == Some(committed) {
             return Ok(behind);
@@ -154,7 +154,7 @@ impl<'v> Barrier<'v> {
         let isolation = IsolationLevel::ReadUncommitted;
         let ends = look_up(&admin, &partition, OffsetSpec::Latest, isolation).await?;
         let end = ends.get(&partition[0]).copied();
-        end.ok_or_else(|| Failure::new(format!("cannot find the end of {topic}")))
+        end.ok_or_else(|| Failure::new(format!("cannot find the end offset of topic {topic}")))
     }
 
     async fn next_at(&mut self, topic: &str, offset: i64) -> Result<Next, Failure> {
@@ -250,7 +250,9 @@ fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Op
     let has_passed = read_until_ms >= Some(mark.at_ms) && read_until_ms > mark.first_read_until_ms;
     // The end is noted only after the source has passed the mark, so a known end needs no second proof.
     (!has_passed && mark.end.is_none()).then(|| {
-        Progress::Behind("the source connector has not reached that log position yet".to_owned())
+        Progress::Behind(
+            "the source connector has not yet caught up with the source database's log".to_owned(),
+        )
     })
 }
 

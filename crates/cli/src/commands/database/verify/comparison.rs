@@ -249,7 +249,9 @@ fn unwritten(table: &Table) -> Report {
     let state = table.reason.as_deref().unwrap_or(table.state.word());
     Report::failed(
         0,
-        format!("the sink connector has not reported a target table for it yet ({state})"),
+        format!(
+            "the sink connector has not reported a target table for this source table yet ({state})"
+        ),
     )
 }
 
@@ -289,7 +291,7 @@ fn check_known(
         _ => format!("specify --{side} URL"),
     };
     Err(Failure::new(format!(
-        "the worker does not show the value of {name}; {advice}"
+        "the Connect worker does not show the value of {name}; {advice}"
     )))
 }
 
@@ -309,7 +311,7 @@ fn note_other_tables(others: &[TableName]) {
         count => format!(" and {count} more"),
     };
     note(&format!(
-        "not part of the database copy, and so not compared: {}{more}",
+        "these source tables are not part of the database copy, and so not compared: {}{more}",
         names.join(", ")
     ));
 }

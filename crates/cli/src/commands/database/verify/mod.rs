@@ -37,37 +37,37 @@ Examples:
 
 The exit code is 1 if a table differs, is behind, or could not be compared.";
 
-/// Compare a copy with its source value by value, and list the rows that differ
+/// Compare a database copy with its source value by value, and list the rows that differ
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Verify {
-    /// The copy
+    /// The name of the database copy
     name: String,
 
     /// Tables as SCHEMA.TABLE [default: all]
     tables: Vec<String>,
 
-    /// Only this target [default: each sink of the copy, or else its topics]
+    /// Compare only this target [default: all SQL and Iceberg targets, or the copy's topics if it has none]
     #[arg(long)]
     target: Option<Target>,
 
-    /// Copy the rows that differ again, and compare their tables once more
+    /// Copy the differing rows again, and compare their tables once more
     #[arg(long)]
     repair: bool,
 
-    /// With --repair, only compare
+    /// With --repair, only compare, and repair nothing
     #[arg(long)]
     dry_run: bool,
 
-    /// How long the copy may take to catch up
+    /// How long to wait for the copy to catch up with the source
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = time::parse_duration)]
     wait: i64,
 
-    /// Reach the source at this URL [default: as the worker does]
+    /// Connect to the source at this URL [default: the URL that the connector uses]
     #[arg(long, value_name = "URL")]
     from: Option<String>,
 
-    /// Reach the SQL target at this URL [default: as the worker does]
+    /// Connect to the SQL target at this URL [default: the URL that the connector uses]
     #[arg(long, value_name = "URL")]
     to: Option<String>,
 

@@ -16,7 +16,7 @@ pub(crate) type Directories = BTreeMap<i32, Places>;
 pub(crate) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
     let (assignment, directories) = parse_even_if_empty(text)?;
     if assignment.is_empty() {
-        return Err("its list \"partitions\" is empty".to_owned());
+        return Err("the list \"partitions\" is empty".to_owned());
     }
     Ok((assignment, directories))
 }
