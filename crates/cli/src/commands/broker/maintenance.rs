@@ -56,7 +56,7 @@ impl Maintenance {
             match maintenance::end(&admin, id).await? {
                 Some(count) => format!(
                     "broker {id} has left maintenance, and leads {} again",
-                    counted(count as u64, "leader")
+                    counted(count as u64, "partition")
                 ),
                 None => format!("broker {id} is not in maintenance"),
             }
