@@ -112,7 +112,9 @@ pub(crate) enum RequestError {
     },
     /// The request has had no effect yet, and begins again on the thread for heavy requests. No connection is
     /// closed for this.
-    #[error("the request is too expensive for a worker thread")]
+    #[error(
+        "the request is too expensive for a worker thread, and is passed to a background thread"
+    )]
     Heavy,
     /// The broker has just lost its cluster, and the client would act on a stale answer for seconds.
     #[error("the broker is degraded or partitioned, so the client must use another broker")]

@@ -111,7 +111,8 @@ impl Audit {
         if failures.since.elapsed() >= Duration::from_secs(1) {
             let skipped = failures.count.saturating_sub(AUDIT_FAILURES_PER_SECOND_MAX);
             if skipped > 0 {
-                tracing::info!(target: TARGET, "{skipped} more failures at {} came too fast to be logged", self.port);
+                tracing::info!(target: TARGET, "{skipped} more failed or denied requests at the {} port came too \
+                    fast to be logged", self.port);
             }
             *failures = Failures::none();
         }

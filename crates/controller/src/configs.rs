@@ -364,7 +364,7 @@ impl Controller {
         let adds = !paths(value.unwrap_or_default()).is_subset(&current);
         if adds && !forwarded {
             return invalid(
-                "send the request to cordon log directories to their broker, not to a controller",
+                "a request to cordon log directories must be sent to the broker that owns them, not to a controller",
             );
         }
         Ok(())

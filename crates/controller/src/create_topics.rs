@@ -200,10 +200,10 @@ impl Controller {
                             .to_owned()
                     }
                     PlacementError::TooFewBrokers { brokers: 1 } => {
-                        "there is only one broker for new replicas".to_owned()
+                        "only one broker is available for new replicas".to_owned()
                     }
                     PlacementError::TooFewBrokers { brokers } => {
-                        format!("there are only {brokers} brokers for new replicas")
+                        format!("only {brokers} brokers are available for new replicas")
                     }
                 };
                 let message = format!("cannot place {replicas} replicas: {reason}");

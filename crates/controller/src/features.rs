@@ -170,19 +170,19 @@ impl Controller {
         };
         if level < current && upgrade_type == UpgradeType::Upgrade {
             return invalid(format!(
-                "it is at level {current}, and the request does not allow a downgrade"
+                "the feature is at level {current}, and the request does not allow a downgrade"
             ));
         }
         if level > current && upgrade_type != UpgradeType::Upgrade {
             return invalid(format!(
-                "it is at level {current}, so this is not a downgrade"
+                "the feature is at level {current}, so the requested level is not a downgrade"
             ));
         }
 
         if is_kraft_version {
             return if level < current {
                 invalid(format!(
-                    "the quorum is at level {current}, which cannot be lowered"
+                    "kraft.version is at level {current}, which cannot be lowered"
                 ))
             } else {
                 (quorum.check)(level).or_else(invalid)
@@ -204,7 +204,7 @@ impl Controller {
         let current = self.image.metadata_version();
         if version < current && version.records_differ(current) {
             return Err(format!(
-                "{current} has metadata that {version} cannot represent"
+                "metadata.version {current} has metadata that {version} cannot represent"
             ));
         }
         Ok(())

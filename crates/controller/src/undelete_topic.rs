@@ -45,7 +45,7 @@ impl Controller {
             Some(topic) if *topic.name == *name => return Ok(Vec::new()),
             Some(topic) => {
                 return Err(invalid(format!(
-                    "topic '{}' already has that topic id",
+                    "topic '{}' already has the topic id of the topic to undelete",
                     topic.name
                 )));
             }

@@ -177,7 +177,7 @@ impl Node {
             if Instant::now() > deadline {
                 return Err(failure(
                     self.id,
-                    "it has not seen all other brokers become active",
+                    "timed out waiting for all other brokers to become active",
                 ));
             }
             std::thread::sleep(Duration::from_millis(1));

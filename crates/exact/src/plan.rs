@@ -107,8 +107,8 @@ impl Surveys {
                     // The copy's source was deleted and created again.
                     (None, _) if is_copy => Step::Delete(copy),
                     (None, None) if is_wanted => Step::Refuse(
-                        "the target has a topic of this name that is not a copy of it; delete that topic, or add it \
-                         to topics.exclude".to_owned(),
+                        "the source topic cannot be mirrored, because the target has a topic of this name that is not \
+                         a copy of it; delete that topic from the target, or add it to topics.exclude".to_owned(),
                     ),
                     _ => Pair { source, copy }.step(ours, theirs),
                 }

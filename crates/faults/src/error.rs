@@ -13,7 +13,9 @@ pub enum Error {
     #[error("{0}")]
     Failed(String),
     /// A fault was not used up in time.
-    #[error("the fault was hit {hits} of {times} times: {fault}")]
+    #[error(
+        "timed out waiting for an injected fault: the fault was hit {hits} of {times} times: {fault}"
+    )]
     #[non_exhaustive]
     NotHit {
         /// The fault's description.

@@ -132,7 +132,7 @@ impl Fault {
     /// Refuses a fault that no request could meet.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let problem = match (self.effect, self.request) {
-            _ if self.times == 0 => "times must be at least 1".to_owned(),
+            _ if self.times == 0 => "a fault's `times` must be at least 1".to_owned(),
             (Effect::Error(ErrorCode::NONE), _) => "NONE is not an error".to_owned(),
             (Effect::Delay(delay), _) if delay > DELAY_MAX => {
                 format!("a delay must be at most {} seconds", DELAY_MAX.as_secs())

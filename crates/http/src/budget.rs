@@ -29,7 +29,7 @@ pub struct Share {
 #[non_exhaustive]
 pub enum Spent {
     /// The user has its part. Others may still get theirs.
-    #[error("You have used up your share of {what}, which is {held} at the moment")]
+    #[error("You have used up your share of {what}: the limit per user is currently {held}")]
     OfUser {
         /// The plural of what is counted.
         what: &'static str,

@@ -212,7 +212,10 @@ impl Verifier<'_> {
             if !at.is_ok_and(|at| {
                 batches[at].base_offset <= entry.offset && entry.offset >= batches[at].last_offset
             }) {
-                let what = format!("offset {} is not at byte {}", entry.offset, entry.position);
+                let what = format!(
+                    "the index maps offset {} to byte {}, but no matching batch starts there",
+                    entry.offset, entry.position
+                );
                 self.report(name, what);
             }
         }

@@ -79,7 +79,7 @@ impl Signer {
         let key = NamedFile::of(settings, KEY_FILE).ok_or_else(|| {
             SettingError::new(
                 KEY_FILE,
-                format!("an assertion requires this setting or {FILE}"),
+                format!("an OAuth JWT assertion requires either this setting or {FILE}"),
             )
         })?;
         let name = settings.get(ALGORITHM).unwrap_or("RS256");

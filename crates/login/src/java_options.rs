@@ -124,8 +124,12 @@ impl JavaOptions {
                 ..LoginModule::default()
             });
             for (name, value) in module.options {
-                let unset =
-                    || format!("option {name} has a ${{...}} that no -D in KAFKA_OPTS sets");
+                let unset = || {
+                    format!(
+                        "option {name} has a ${{...}} placeholder whose system property is not set with -D \
+                        in KAFKA_OPTS"
+                    )
+                };
                 let value = self.expand(&value).ok_or_else(unset)?;
                 merged.options.insert(name, value);
             }

@@ -37,15 +37,15 @@ pub fn built_in_class<'s>(
 fn advice(name: &str, mechanism: Option<&str>) -> &'static str {
     match (name, mechanism) {
         ("principal.builder.class", _) => {
-            "without it clients get different principals, and DENY ACLs for the old ones stop matching; first make \
-             ssl.principal.mapping.rules produce the same names, or rewrite the ACLs"
+            "without the plugin, clients get different principals, and DENY ACLs for the old ones stop matching; \
+             before removing this setting, make ssl.principal.mapping.rules produce the same names, or rewrite the ACLs"
         }
         ("ssl.engine.factory.class", _) => {
-            "first put its key, its trusted CAs and its checks into ssl.keystore.location, ssl.truststore.location \
-             and ssl.client.auth"
+            "before removing this setting, configure the plugin's key, trusted CAs and client certificate checks with \
+             ssl.keystore.location, ssl.truststore.location and ssl.client.auth"
         }
         ("sasl.login.callback.handler.class", _) => {
-            "first put the credentials that it supplies into sasl.jaas.config"
+            "before removing this setting, put the credentials that the plugin supplies into sasl.jaas.config"
         }
         (_, Some("OAUTHBEARER")) => {
             "to check signed tokens, set sasl.oauthbearer.jwks.endpoint.url, and replace the class by \
@@ -53,7 +53,8 @@ fn advice(name: &str, mechanism: Option<&str>) -> &'static str {
              BrokerJwtValidator as validator"
         }
         _ => {
-            "first move the users that it accepts to SCRAM, and delete each user_ option that it ignored"
+            "before removing this setting, move the users that the plugin accepts to SCRAM, and delete each user_NAME \
+             JAAS option that the plugin ignored"
         }
     }
 }

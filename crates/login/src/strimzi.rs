@@ -129,7 +129,7 @@ fn translate_option(
         Some(_) if name == "username.claim" && value.trim().starts_with('[') => {
             return Err(refused(
                 name,
-                "is a path, but Klamm reads the user name only from a top-level claim",
+                "is a path to a nested claim, but Klamm reads the user name only from a top-level claim",
             ));
         }
         Some((_, setting)) if name.ends_with(".seconds") => {

@@ -46,7 +46,8 @@ impl Node {
             }
             if flows.is_empty() {
                 return Err(Error::config(
-                    "no flow has one of these clusters as its target; set SOURCE->TARGET.enabled=true",
+                    "no replication flow has one of the selected clusters as its target; set \
+                     SOURCE->TARGET.enabled=true",
                 ));
             }
             for flow in &flows {

@@ -26,7 +26,7 @@ pub(crate) fn check(
                 check_number(partition, key, i32::MAX.into())?;
             } else if partition.get(key).and_then(Value::as_str).is_none() {
                 return Err(Error::new(format!(
-                    "Each source partition needs the key '{key}' with a string"
+                    "Each source partition needs the key '{key}' with a string value"
                 )));
             }
         }

@@ -64,8 +64,8 @@ impl fmt::Display for TlsFailure {
     }
 }
 
-const KEPT_BACK: &str =
-    "a client also withholds its certificate if the issuer or key type is not accepted here";
+const KEPT_BACK: &str = "a client that has a certificate does not send it if this listener does not \
+    accept its issuer or key type";
 const COMPARE: &str = "compare ssl.enabled.protocols and ssl.cipher.suites of both sides";
 
 /// Why a certificate is refused, as a sentence about it.
@@ -83,7 +83,9 @@ pub(crate) fn fault(error: &CertificateError) -> String {
             "it is not signed by any CA in the trust store; check ssl.truststore.location"
                 .to_owned()
         }
-        CertificateError::BadSignature => "the handshake is not signed by its key".to_owned(),
+        CertificateError::BadSignature => {
+            "the TLS handshake is not signed by the certificate's key".to_owned()
+        }
         CertificateError::Revoked => "it is revoked".to_owned(),
         CertificateError::Other(reason) => reason.to_string(),
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -99,7 +101,7 @@ pub(crate) fn fault(error: &CertificateError) -> String {
 fn certificate_alert(alert: AlertDescription) -> Option<&'static str> {
     Some(match alert {
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "its issuer is not trusted there"
+            "its issuer is not in the other side's trust store"
         }
         AlertDescription::CertificateExpired => "it has expired or is not valid yet",
         AlertDescription::CertificateRevoked => "it is revoked",

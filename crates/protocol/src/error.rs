@@ -41,7 +41,7 @@ pub enum DecodeErrorKind {
     StringTooLong(usize),
     /// More elements than all arrays of a request may have together.
     #[error(
-        "the arrays have {count} elements together; with strings of this length the limit is {max}"
+        "the request has {count} array elements in total; given the length of its longest string, the limit is {max}"
     )]
     TooManyElements {
         /// How many there are, at least.

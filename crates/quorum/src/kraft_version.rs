@@ -23,13 +23,13 @@ pub enum KRaftVersionError {
     #[error("this node is not the metadata quorum leader")]
     NotLeader,
     /// The level is never lowered.
-    #[error("the quorum is at level {0}, which cannot be lowered")]
+    #[error("kraft.version is at level {0}, which cannot be lowered")]
     Downgrade(i16),
     /// A voter has not described itself to this leader.
     #[error("voter {0} has not yet reported its supported kraft.version")]
     Unheard(i32),
     /// A voter does not support the level.
-    #[error("voter {0} does not support it")]
+    #[error("voter {0} does not support the requested kraft.version")]
     Unsupported(i32),
 }
 

@@ -97,7 +97,9 @@ impl Decoder {
             return Err(reason.clone());
         }
         if payload.bytes.len() > self.bounds.stored_bytes_max {
-            return Err("it is too large; use klamm consume --schema".to_owned());
+            return Err(
+                "the data is too large to decode here; use klamm consume --schema".to_owned(),
+            );
         }
 
         let registry = self.registry.as_mut().map_err(|reason| reason.clone())?;

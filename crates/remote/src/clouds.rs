@@ -280,7 +280,7 @@ pub(crate) fn bucket(config: &RemoteConfig) -> Result<&str, OpenError> {
     } else {
         Err(failed(
             "klamm.remote.bucket",
-            "specify only the name; put a path in klamm.remote.prefix",
+            "specify only the bucket name; put a path in klamm.remote.prefix",
         ))
     }
 }
@@ -330,7 +330,7 @@ fn check_profile(profile: Option<&str>, has_credentials: bool) -> Result<(), Ope
     if has_credentials || profile.is_none_or(str::is_empty) {
         return Ok(());
     }
-    let advice = "profiles are not supported; specify the keys or a credentials file, or unset it to use the \
+    let advice = "profiles are not supported; specify the keys or a credentials file, or unset AWS_PROFILE to use the \
         machine's role";
     Err(failed("AWS_PROFILE", advice))
 }

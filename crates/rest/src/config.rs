@@ -178,8 +178,8 @@ impl Config {
                 _,
             ) => {
                 return Err(
-                    "clients authenticate as the Kafka cluster's users; remove this setting, and set \
-                     client.security.protocol"
+                    "in Klamm's REST proxy, clients authenticate as the Kafka cluster's users; remove this setting, \
+                     and set client.security.protocol"
                         .into(),
                 );
             }

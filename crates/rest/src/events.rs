@@ -180,7 +180,8 @@ impl Events {
         let unknown = || {
             Problem::new(
                 400,
-                "from must be latest, earliest, a time such as 2030-01-02T03:04:05Z, or an event's id",
+                "The parameter from must be latest, earliest, a time such as 2030-01-02T03:04:05Z, or the id of a \
+                 server-sent event",
             )
         };
         let (topic_id, list) = id.split_once('/').ok_or_else(unknown)?;
@@ -199,7 +200,8 @@ impl Events {
         } else {
             Err(Problem::new(
                 410,
-                "The event's id is from another topic, or from an earlier topic with this name",
+                "Cannot resume the stream: the event id is from another topic, or from an earlier topic \
+                 with this name",
             ))
         }
     }

@@ -62,8 +62,8 @@ impl Users {
 
         match (config.has_logins, own) {
             (None, Some(name)) => {
-                let choice = "set it to none to let all HTTP clients use these credentials, or to callers to make each \
-                    client authenticate";
+                let choice = "set this to `none` to let all HTTP clients use these credentials, or to \
+                    `callers` to make each client authenticate";
                 Err(SettingError::new(
                     AUTHENTICATION,
                     format!("client.{name} holds the proxy's own credentials; {choice}"),

@@ -152,7 +152,7 @@ pub fn parse_due_time(text: &str) -> Result<i64, &'static str> {
 
     let unknown = "is neither milliseconds since 1970 nor a time as in RFC 3339, such as 2027-03-31T18:00:00+02:00";
     if Pieces::parse(text).map_err(|_| unknown)?.offset().is_none() {
-        return Err("has no offset from UTC; add Z, or one such as +02:00");
+        return Err("has no offset from UTC; add Z, or an offset such as +02:00");
     }
     let nanoseconds = text
         .parse::<Timestamp>()

@@ -35,7 +35,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         let inbox = inbox.name();
         let earlier = &other.target;
         return Err(Error::Obstacles(vec![format!(
-            "the inbox topic {inbox} delivers to {earlier}, not to {target}"
+            "the inbox topic {inbox} delivers to {earlier}, not to {target}; each inbox topic has only one target topic"
         )]));
     }
 

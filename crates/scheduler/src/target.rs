@@ -130,7 +130,8 @@ pub(crate) fn on_failure(board: &Board, error: &StreamsError) -> bool {
             );
             if searched_for > SEARCH_TIME_MAX {
                 let problem = format!(
-                    "the target is rejecting many records with {code}, and dead-lettering each one delays the others"
+                    "the target topic is rejecting many records with {code}, and dead-lettering each one delays the \
+                     other deliveries"
                 );
                 board.set_problem(Cause::Search, Some(problem));
             }

@@ -40,7 +40,8 @@ use crate::passing_on::{AcceptedPosition, Outbox, Removal};
 const CHANGELOG_IS_DELETED: &str = "the changelog of the pending records was deleted; only the running scheduler \
     still has them, and restarting it will lose them";
 const MINUTE_MS: i64 = 60_000;
-const CLOCK_IS_AHEAD: &str = "the clocks differ: the scheduler's is ahead of the broker's, and deliveries follow the broker's";
+const CLOCK_IS_AHEAD: &str = "the clocks differ: the scheduler's clock is ahead of the broker's, and delayed records \
+    are delivered by the broker's clock";
 
 pub(crate) struct Task {
     board: Arc<Board>,
@@ -75,7 +76,7 @@ impl Processor<Bytes, Bytes> for Task {
         let target = &self.board.config.target;
         if !earlier.is_empty() && earlier != target {
             return Err(ProcessError::other(format!(
-                "the inbox topic delivers to {earlier}, not to {target}"
+                "the inbox topic delivers to {earlier}, not to {target}; each inbox topic has only one target topic"
             )));
         }
 

@@ -263,5 +263,5 @@ async fn number_of(client: &Client, guid: Guid) -> Result<String, Error> {
 fn listed(answer: &Value) -> Result<&Vec<Value>, Error> {
     answer
         .as_array()
-        .ok_or_else(|| Error::Unreachable("its response is not a list".to_owned()))
+        .ok_or_else(|| Error::Unreachable("the registry's response is not a JSON array".to_owned()))
 }

@@ -34,10 +34,10 @@ pub enum TopologyError {
     #[error("a different state store named {0} is already added")]
     StoreTaken(String),
     /// A processor is connected to a store that does not exist.
-    #[error("state store {0} is not added")]
+    #[error("state store {0} is not added to the topology")]
     UnknownStore(String),
     /// A store is connected to a processor that does not exist.
-    #[error("processor {0} is not added")]
+    #[error("processor {0} is not added to the topology")]
     UnknownProcessor(String),
     /// `ensure.explicit.internal.resource.naming` is on, and internal topics or stores have
     /// generated names.
@@ -89,7 +89,7 @@ impl SerdeError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OperatorError {
     /// A processor asks for a store that is not connected to it.
-    #[error("{node} has no access to store {store}: connect it")]
+    #[error("{node} has no access to store {store}: connect the store to this processor")]
     StoreNotConnected {
         /// The processor.
         node: String,

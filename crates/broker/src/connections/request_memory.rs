@@ -42,7 +42,7 @@ const BETWEEN_BROKERS: &[ApiKey] = &[
 /// A client holds memory that others wait for, and does not fill it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "its request of {0} bytes is arriving too slowly while queued.max.request.bytes is exhausted"
+    "the client's request of {0} bytes is arriving too slowly while queued.max.request.bytes is exhausted"
 )]
 pub(crate) struct TooSlow(usize);
 

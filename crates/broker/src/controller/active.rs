@@ -88,7 +88,7 @@ impl LeadEnd {
             Self::Silent => "did not respond within controller.quorum.fetch.timeout.ms",
             Self::ProcessEnded => "has ended",
             Self::Resigned => "has resigned",
-            Self::Own => "had lost its majority or resigned",
+            Self::Own => "had lost its quorum majority or resigned as leader",
         }
     }
 }

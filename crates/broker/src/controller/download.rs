@@ -54,13 +54,13 @@ impl LoadedSnapshot {
 /// Why a snapshot could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DownloadError {
-    #[error("the leader's listener is unknown")]
+    #[error("the address of the metadata quorum leader is unknown")]
     NoAddress,
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error("the leader returned {0}")]
     Refused(ErrorCode),
-    #[error("the leader sent a chunk that does not start at byte {position}")]
+    #[error("the leader sent a snapshot chunk that does not start at byte {position}")]
     OtherPiece { position: i64 },
     #[error("the snapshot has {size} bytes, more than the limit of {SNAPSHOT_BYTES_MAX}")]
     TooLarge { size: i64 },

@@ -248,7 +248,7 @@ impl Changes {
         let elections = [
             (
                 &self.unclean,
-                "an unclean leader, which may have lost records, for",
+                "an unclean leader election (possible data loss) for",
             ),
             (&self.leaderless, "no leader for"),
             (&self.elected, "a new leader for"),
@@ -313,7 +313,10 @@ impl Changes {
             Cause::Registration { broker_id } => (broker_id, "has restarted"),
             Cause::Heartbeat { broker_id } => (broker_id, "is ready to serve"),
             Cause::Stop { broker_id } => (broker_id, "is stopping"),
-            Cause::Sick { broker_id } => (broker_id, "is degraded and is stepping down"),
+            Cause::Sick { broker_id } => (
+                broker_id,
+                "is degraded and is stepping down as partition leader",
+            ),
             Cause::FailedDirectory { broker_id } => (broker_id, "has an offline log directory"),
             Cause::Overdue { broker_id } => (
                 broker_id,

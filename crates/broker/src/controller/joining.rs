@@ -122,13 +122,19 @@ impl VoterChangeSender {
 
         match answer {
             Ok(ErrorCode::NONE) => {
-                tracing::info!("the metadata quorum leader accepted {wish:?}")
+                tracing::info!(
+                    "the metadata quorum leader accepted this node's voter change request: {wish:?}"
+                )
             }
             Ok(error) => {
-                tracing::debug!("the metadata quorum leader rejected {wish:?}: {error}")
+                tracing::debug!(
+                    "the metadata quorum leader rejected the voter change request {wish:?}: {error}"
+                )
             }
             Err(error) => {
-                tracing::debug!("cannot send {wish:?} to the metadata quorum leader: {error}")
+                tracing::debug!(
+                    "cannot send the voter change request {wish:?} to the metadata quorum leader: {error}"
+                )
             }
         }
     }

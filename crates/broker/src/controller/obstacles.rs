@@ -101,7 +101,7 @@ impl Driver {
         match refusal {
             Refusal::EarlierEpoch { leader_id, epoch } => format!(
                 "controller {leader_id} leads the metadata quorum in epoch {epoch}, but this node has seen epoch {}, \
-                 and does not follow it. {}",
+                 and does not follow that controller. {}",
                 self.parts.quorum.epoch(),
                 self.parts.log.last_copy_advice()
             ),

@@ -65,7 +65,8 @@ pub(crate) fn read_share_state(config: &BrokerConfig) -> ShareStateSettings {
 pub(crate) fn compression(setting: &str, number: i32) -> Compression {
     let known = u8::try_from(number).ok().and_then(Compression::from_id);
     known.unwrap_or_else(|| {
-        tracing::warn!("{setting}: ignoring {number}, which is not a codec; use 0 to 4");
+        tracing::warn!("{setting}: ignoring {number}, which is not a compression codec id; use 0 (none), 1 (gzip), 2 \
+            (snappy), 3 (lz4) or 4 (zstd)");
         Compression::None
     })
 }

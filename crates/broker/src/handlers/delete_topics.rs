@@ -129,7 +129,8 @@ fn refuse_tier_metadata(
             topic_id,
             error_code: ErrorCode::POLICY_VIOLATION,
             error_message: Some(
-                "this topic lists the remote segments of tiered topics; delete those topics first"
+                "this topic holds the remote segment metadata of topics that use tiered storage; delete those \
+                 topics first"
                     .into(),
             ),
         })

@@ -214,7 +214,7 @@ fn coordinator(
             }
             None => Err((
                 ErrorCode::INVALID_REQUEST,
-                "the key is not groupId:topicId:partition",
+                "a share coordinator key must have the form groupId:topicId:partition",
             )),
         },
         SHARE => Err((

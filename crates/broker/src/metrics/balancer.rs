@@ -14,7 +14,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let status = node.balancer().lock().clone().unwrap_or_default();
     page.gauge(
         "klamm_balancer_steps_left",
-        "Steps remaining in the balancer's current plan.",
+        "Steps remaining in the partition balancer's current plan.",
         status.steps_left,
     );
     page.gauge(
@@ -24,7 +24,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     );
     page.counter(
         "klamm_balancer_steps_total",
-        "Balancer steps in completed batches of reassignments.",
+        "Plan steps that the partition balancer has completed, counted when their batch of reassignments finishes.",
         status.steps_total,
     );
 
@@ -38,7 +38,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let mut family = page.family(
         "klamm_broker_mode",
         Kind::Gauge,
-        "1 while this broker is in the mode shown in the label.",
+        "1 while this broker is in the mode shown in the label (draining or maintenance).",
     );
     for (mode, list) in [("draining", DRAINING), ("maintenance", MAINTENANCE)] {
         family.sample(

@@ -73,7 +73,8 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples, shares: &Sha
     super::tier::write(page, metrics);
     super::security::write(page, metrics.security.audit());
 
-    let help = "Items whose time series are omitted because the metrics endpoint's series limit was reached.";
+    let help = "Number of topics, partitions or other entities whose time series are omitted because the metrics \
+        endpoint's series limit was reached.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);
     omitted.sample(

@@ -258,8 +258,8 @@ fn write_followers(page: &mut Page, shown: &[PartitionSample<'_>]) {
 }
 
 fn write_held_compactions(page: &mut Page, shown: &[PartitionSample<'_>]) {
-    let help = "Number of offsets in which compaction retains tombstones and transaction markers, because this \
-        follower may not have them yet.";
+    let help = "Length of the offset range in which compaction keeps tombstones and transaction markers, because this \
+        follower may not have replicated them yet.";
     let mut family = page.family("klamm_compaction_held_back_offsets", Kind::Gauge, help);
     for partition in shown
         .iter()

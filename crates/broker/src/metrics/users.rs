@@ -19,7 +19,7 @@ const COUNTERS: [Counter; 3] = [
     ),
     (
         "klamm_user_response_bytes_total",
-        "Bytes of the responses to a user.",
+        "Response bytes sent to a user.",
         |user| user.bytes_out,
     ),
 ];

@@ -125,7 +125,7 @@ const TASKS: &[PeriodicTask] = &[
         work: sync_new_folders,
     },
     PeriodicTask {
-        name: "release of idle log tails",
+        name: "release of cached records of idle partitions",
         interval_ms: |_| IDLE_TAILS_MS,
         first_delay_ms: |_| IDLE_TAILS_MS,
         work: release_idle_tails,
@@ -288,7 +288,9 @@ fn checkpoint_high_watermarks(MaintenanceContext { replicas, .. }: &MaintenanceC
 
 fn sync_new_folders(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     if let Err(error) = replicas.log_dirs().directories().sync_new_folders() {
-        tracing::warn!("{error}; syncing new partitions individually instead. Check the disk");
+        tracing::warn!(
+            "{error}; each new partition directory is synced to disk individually instead. Check the disk"
+        );
     }
 }
 

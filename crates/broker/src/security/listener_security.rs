@@ -286,14 +286,14 @@ impl ListenerSecurity {
             let new = &new.subject;
             let old = &old.subject;
             return refuse(format!(
-                "the new certificate is for {new}, not {old}; ssl.allow.dn.changes permits that"
+                "the new certificate is for {new}, not {old}; set ssl.allow.dn.changes=true to allow this change"
             ));
         }
         if let Some(host) = old.hosts.difference(&new.hosts).next()
             && !tls.settings.is_true("ssl.allow.san.changes")
         {
             return refuse(format!(
-                "the new certificate is not valid for {host}; ssl.allow.san.changes permits that"
+                "the new certificate is not valid for {host}; set ssl.allow.san.changes=true to allow this change"
             ));
         }
 

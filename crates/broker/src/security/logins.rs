@@ -124,7 +124,8 @@ impl Logins {
             );
         } else if is_shared && !self.passwords.is_empty() {
             tracing::warn!(
-                "listener {name} accepts the users in {JAAS}, which Kafka ignores; use {setting} instead"
+                "listener {name} accepts the users in {JAAS}, which Kafka ignores without a listener prefix; use \
+                 {setting} instead"
             );
         }
     }

@@ -90,9 +90,10 @@ fn for_metadata(error: &MetadataLogError) -> Option<String> {
             Some(advice.to_owned())
         }
         // The checksums are right, so the disk is not at fault.
-        MetadataLogError::Snapshot { .. } | MetadataLogError::Records { .. } => {
-            Some("A newer release may have written it; start the node with that release".to_owned())
-        }
+        MetadataLogError::Snapshot { .. } | MetadataLogError::Records { .. } => Some(
+            "A newer release may have written this metadata; start the node with that release"
+                .to_owned(),
+        ),
         _ => None,
     }
 }

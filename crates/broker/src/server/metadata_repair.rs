@@ -436,7 +436,7 @@ fn shortness(dir: &Path, survey: &Survey) -> Damage {
 fn report(finding: &Damage, kept: Option<PathBuf>, lost_from: Option<i64>) -> String {
     let outcome = match lost_from {
         Some(offset) => format!("its records from offset {offset} onward will be fetched again"),
-        None => "has been repaired without data loss".to_owned(),
+        None => "it has been repaired without data loss".to_owned(),
     };
     let kept = kept.map_or_else(String::new, |folder| {
         format!("; the old files are kept in {}", folder.display())

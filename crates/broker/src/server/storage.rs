@@ -552,8 +552,8 @@ fn load_partitions(dirs: &LogDirs, loading: &Loading<'_>) -> Result<(), StorageE
     }
     for loss in dirs.losses() {
         tracing::error!(
-            "{loss}, although flush.messages is 1; unless this replica was still catching up, a write-ahead journal \
-             file is missing, or the disk has lost synced writes"
+            "{loss}, although flush.messages is 1; possible causes: this replica was still catching up, a write-ahead \
+             journal file is missing, or the disk has lost synced writes"
         );
     }
     for (partition, error) in failed {

@@ -45,7 +45,7 @@ impl ShareSettings {
         if own.keeps_dead_letters && !has_dead_letters {
             tracing::error!(
                 "share group {group_id:?} has klamm.share.dead.letters.lossless, which needs share.version \
-                 {DEAD_LETTERS_SINCE}; raise that feature, or delete the setting"
+                 {DEAD_LETTERS_SINCE}; upgrade that feature, or delete the setting"
             );
             return Err(ErrorCode::INVALID_CONFIG);
         }

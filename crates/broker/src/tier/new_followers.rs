@@ -42,7 +42,7 @@ impl Tier {
                     Err(error) => {
                         tier.count(&partition, Figure::FollowerErrors, 1);
                         tracing::warn!(
-                            "{} cannot start from tiered storage yet: {error}",
+                            "{}: this follower cannot initialise its log from tiered storage yet: {error}",
                             partition.name()
                         );
                     }

@@ -99,8 +99,9 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
 
         let gap = plan.unlisted_offset.map(|offset| {
             format!(
-                "offset {offset} is neither local nor in a segment that __remote_log_metadata lists: that topic \
-                 lost records, or a plug-in of Apache Kafka tiered it; restore the topic, or delete the records"
+                "offset {offset} is neither local nor in a segment that __remote_log_metadata lists: either that \
+                 internal topic lost records, or an Apache Kafka plugin uploaded the segment; restore \
+                 __remote_log_metadata, or delete the affected records"
             )
         });
         if let Some(gap) = &gap {

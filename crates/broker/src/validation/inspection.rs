@@ -163,7 +163,9 @@ impl<'i> Inspection<'i> {
 
         let checked = match id {
             Some(id) => self.check(is_key, id, header, bytes),
-            None if header.is_some() => Err("its header has no schema id".to_owned()),
+            None if header.is_some() => {
+                Err("the record's schema id header has no schema id".to_owned())
+            }
             None => Err("it does not begin with a schema id".to_owned()),
         };
         let Err(reason) = checked else { return false };

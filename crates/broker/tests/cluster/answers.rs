@@ -189,7 +189,7 @@ fn an_invalid_key_keeps_its_message_if_the_topic_is_not_created() {
     let response = cluster.ask(2, &request, 6);
     assert_eq!(
         response.coordinators[0].error_message.as_deref(),
-        Some("the key is not groupId:topicId:partition")
+        Some("a share coordinator key must have the form groupId:topicId:partition")
     );
 }
 

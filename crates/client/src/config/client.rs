@@ -103,7 +103,7 @@ impl ClientConfig {
             (false, false) => Err(ConfigError::Conflict {
                 name: "bootstrap.controllers",
                 other: "bootstrap.servers",
-                reason: "a client connects to either brokers or controllers",
+                reason: "a client connects to either brokers or controllers, so set only one of the two",
             }),
             _ => Ok(()),
         }

@@ -288,7 +288,7 @@ impl ProducerConfig {
             return Err(ConfigError::Conflict {
                 name: "delivery.timeout.ms",
                 other: "request.timeout.ms",
-                reason: "it must be at least linger.ms + request.timeout.ms",
+                reason: "delivery.timeout.ms must be at least linger.ms + request.timeout.ms",
             });
         }
         Ok(())

@@ -49,7 +49,9 @@ pub enum CorruptBatch {
     #[error(transparent)]
     Records(#[from] RecordError),
     /// Its offsets, which no CRC covers, are not those of a batch that may stand here.
-    #[error("it has offsets {base_offset} to {last_offset}, but {due} or later was expected")]
+    #[error(
+        "the batch has offsets {base_offset} to {last_offset}, but offset {due} or later was expected"
+    )]
     Offsets {
         /// The first offset.
         base_offset: i64,

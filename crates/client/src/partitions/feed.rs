@@ -162,7 +162,7 @@ impl Feed {
         if !self.has_told_of_metadata && self.turn.read(Window::is_metadata_full) {
             self.has_told_of_metadata = true;
             tracing::info!(%partition, oldest, "consumption is paused until records are acknowledged, because the \
-                 commit metadata cannot track any more");
+                offset commit metadata has no space to track more out-of-order acknowledgements");
         }
 
         if self.stall.as_ref().map(|stall| stall.offset) != oldest {

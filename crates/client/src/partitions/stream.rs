@@ -13,7 +13,7 @@ use crate::{ConsumerRecord, Error, ErrorKind, TopicPartition};
 /// The records of one partition, from its assignment to its revocation. See [`Partitions`](super::Partitions).
 ///
 /// Read it to its end. Dropping it earlier stops the partition, and is reported as an error.
-#[must_use = "dropping the stream stops its partition"]
+#[must_use = "dropping the stream stops consumption of its partition"]
 pub struct PartitionStream(pub(super) Turn);
 
 impl PartitionStream {
@@ -89,7 +89,7 @@ impl fmt::Debug for PartitionStream {
 ///
 /// Dropping it, as a panic or `?` does, stops the partition: no commit passes the record, and
 /// [`Partitions::next`](super::Partitions::next) returns an error.
-#[must_use = "call `done`; dropping it stops the partition"]
+#[must_use = "call `done` to acknowledge the record; dropping the Ack stops consumption of the partition"]
 pub struct Ack {
     turn: Turn,
     ticket: Ticket,
@@ -131,7 +131,7 @@ impl Drop for Ack {
             let offset = self.ticket.offset;
             report_stop(
                 &self.turn,
-                format_args!("the Ack of offset {offset} was dropped"),
+                format_args!("the Ack of offset {offset} was dropped without a call to `done`"),
             );
         }
     }
@@ -147,7 +147,8 @@ impl fmt::Debug for Ack {
 
 fn report_stop(turn: &Turn, cause: fmt::Arguments<'_>) {
     let partition = turn.partition();
-    let message =
-        format!("{partition}: {cause}, so the partition stops until it is assigned again");
+    let message = format!(
+        "{partition}: {cause}, so the partition is not consumed until it is assigned again"
+    );
     turn.news().report(Error::new(ErrorKind::Usage, message));
 }

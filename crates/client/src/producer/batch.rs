@@ -230,7 +230,7 @@ impl Drop for Batch {
                 topic: Arc::clone(&self.topic),
                 partition: self.partition,
                 after_ms: crate::clock::now_ms() - self.created_ms,
-                last: "none before the producer stopped".to_owned(),
+                last: "no response arrived before the producer stopped".to_owned(),
             },
         });
     }

@@ -269,7 +269,7 @@ erased!(
                 Err(TransactionError::MustAbort { reason }) => reason,
                 Err(TransactionError::Refused {
                     code: ErrorCode::INVALID_TXN_STATE,
-                }) => "the coordinator has aborted it, for example because transaction.timeout.ms expired"
+                }) => "the coordinator has aborted the transaction, for example because transaction.timeout.ms expired"
                     .to_owned(),
                 ended => return ended,
             };

@@ -59,7 +59,7 @@ impl DeadLetters {
 
         let topic = &self.topic;
         tracing::warn!(
-            "{failure}; wrote it to the dead-letter topic `{topic}`{}",
+            "{failure}; wrote the record to the dead-letter topic `{topic}`{}",
             omission.note()
         );
         Ok(())

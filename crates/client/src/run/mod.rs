@@ -46,7 +46,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A consumer with its handler, from [`Consumer::run`]. Await it to run until an error, or call
 /// [`Run::until`].
-#[must_use = "nothing is handled until this is awaited"]
+#[must_use = "no records are consumed until this `Run` is awaited"]
 pub struct Run {
     consumer: Consumer,
     handler: Handler,
@@ -292,7 +292,8 @@ impl Run {
             // The stream must hand out all records of a batch before any is acknowledged.
             (Some(_), Order::Partition) => Order::Unordered,
             (Some(_), Order::Key | Order::Unordered) => {
-                let message = "run_batches orders by partition; remove ordered_by_key or unordered";
+                let message = "run_batches always processes records in partition order; remove the call to \
+                    ordered_by_key or unordered";
                 return Err(Error::new(ErrorKind::Usage, message.to_owned()));
             }
         };

@@ -114,7 +114,10 @@ impl ClassicGroup {
 
         // A rebalance lets all members commit before the surplus ones are removed.
         if self.members.len() > turn.settings.group_max_size {
-            self.prepare_rebalance(turn, "it has more members than group.max.size".to_owned());
+            self.prepare_rebalance(
+                turn,
+                "the group has more members than group.max.size".to_owned(),
+            );
         }
     }
 }

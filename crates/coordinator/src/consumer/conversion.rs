@@ -37,16 +37,18 @@ impl<'g> Draft<'g> {
         let settings = &surroundings.settings.consumer;
         if !settings.migration_policy.allows_upgrade() {
             return Err(Refusal::NotConvertible(
-                "group.consumer.migration.policy does not allow it",
+                "group.consumer.migration.policy does not allow upgrades",
             ));
         }
         // This asks for the protocol type `consumer`, as opposed to that of Connect, for example.
         if !classic.uses_consumer_protocol() {
-            return Err(Refusal::NotConvertible("its members are not consumers"));
+            return Err(Refusal::NotConvertible(
+                "the group's protocol type is not 'consumer'",
+            ));
         }
         if classic.size() > settings.max_size {
             return Err(Refusal::NotConvertible(
-                "it exceeds the maximum size of a consumer group",
+                "the group exceeds the maximum size of a consumer group",
             ));
         }
 

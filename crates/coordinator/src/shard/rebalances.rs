@@ -64,7 +64,7 @@ fn new_epoch<'r>(record: &'r CoordinatorRecord<'_>) -> Option<(&'r str, i32, boo
 /// The coordinator assigns in the newer protocols, so the records beside the epoch show the cause.
 fn reason(group: Option<&Group>, write: &Write<'_>) -> String {
     let Some((member_id, is_removed)) = write.records.iter().find_map(changed_member) else {
-        return "its topics or settings have changed".to_owned();
+        return "the group's subscribed topics or settings have changed".to_owned();
     };
 
     let is_known = match group {

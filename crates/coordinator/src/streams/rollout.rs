@@ -80,8 +80,8 @@ impl Draft<'_> {
             (true, false) => Ok(Some(Version::Newer(Arc::new(given)))),
             (false, true) if self.admits_older_version(request) => Ok(Some(Version::Older)),
             (false, true) => Err(Refusal::Invalid(
-                "the topology lacks topics that the group has; to go back to an earlier version while others \
-                 run, set klamm.allow.older.topology=true",
+                "the topology lacks topics that the group has; to roll back to an earlier application version while \
+                 other instances are running, set klamm.allow.older.topology=true",
             )),
             (false, false) => Err(Refusal::Invalid(
                 "the topology removes, renames or moves topics; a rolling deployment can only add topics",

@@ -152,7 +152,7 @@ impl Site {
     pub(crate) async fn written(&self, sent: SentWrites) -> Each<Range<i64>> {
         let explain = |code| match code {
             ErrorCode::OFFSET_OUT_OF_RANGE => Error::new(
-                "the copy's log end offset has changed; another mirror process is writing to it",
+                "the target partition's log end offset has changed; another mirror process is writing to it",
             ),
             code => self.refusal(code),
         };

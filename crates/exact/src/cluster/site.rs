@@ -259,8 +259,8 @@ impl TopicView {
             .ok()?;
         (self.is_compacted() && outage_ms > kept_ms.max(SILENCE_MS_MAX)).then(|| {
             let name = self.name();
-            format!("topic {name} was not copied for longer than its delete.retention.ms, so the copy may miss tombstones; \
-                 delete the copy to get a new one")
+            format!("topic {name} was not copied for longer than its delete.retention.ms, so the mirrored copy may \
+                miss tombstones; delete the copy to mirror the topic again from the start")
         })
     }
 

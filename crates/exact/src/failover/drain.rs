@@ -110,7 +110,7 @@ impl Mirror {
                     let problem = self
                         .progress
                         .problem(&subject(name))
-                        .unwrap_or_else(|| "it is not being copied".to_owned());
+                        .unwrap_or_else(|| "the topic is not being copied".to_owned());
                     return Err(Error::new(format!("topic {name}: {problem}")));
                 }
             }

@@ -67,7 +67,9 @@ impl Report {
     pub(crate) fn warnings_of_groups_ahead(&self) -> Vec<String> {
         let warning = |group: &GroupStatus| {
             format!(
-                "group {} is {AHEAD}; unless it has consumed there, reset its offsets before it starts",
+                "group {} is {AHEAD}: its committed offsets are higher in the target cluster than in the source; \
+                 unless it has really consumed those records in the target, reset its offsets before you start \
+                 its consumers",
                 group.group
             )
         };
@@ -114,7 +116,7 @@ impl Mirror {
                 (None, Some(silence_ms)) if is_copying && silence_ms > SILENCE_MS_MAX => {
                     let problem = format!(
                         "no mirror has fetched for {} s, at least for some partitions; start `klamm mirror --exact`, \
-                         or if it is running, look for an unresponsive source broker",
+                     or if it is running, look for an unresponsive source broker",
                         silence_ms / 1000
                     );
                     report.status.problems.insert(0, problem);

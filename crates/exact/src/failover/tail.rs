@@ -45,7 +45,7 @@ impl Mirror {
             let old = self.target.name();
             let new = self.source.name();
             return Err(Error::new(format!(
-                "it has {count} partitions in {old}; add the missing partitions in {new}"
+                "the topic has {count} partitions in {old}, but fewer in {new}; add the missing partitions in {new}"
             )));
         }
 

@@ -25,7 +25,8 @@ pub enum Error {
     AlreadyFinished,
     /// The old cluster must stay fenced, because the new one takes the writes.
     #[error(
-        "the migration is finished, and the new cluster may have records that the old one lacks"
+        "the migration is finished and cannot be cancelled, because the new cluster may have records that the \
+         old one lacks"
     )]
     TooLateToCancel,
     /// The new cluster has copies of these topics, which were deleted. A copy may be the last one, so a person
@@ -51,7 +52,7 @@ pub enum Error {
     #[error("the comparison found {0} difference{plural}", plural = if *.0 == 1 { "" } else { "s" })]
     Differences(usize),
     /// The switch has stopped on its way, and the old cluster may be fenced. It can be continued.
-    #[error("the switch gave up: {0}")]
+    #[error("the switchover to the new cluster gave up: {0}")]
     GaveUp(#[source] Box<Error>),
     /// The new cluster takes the writes, but has these problems.
     #[error("the new cluster accepts writes, but its clients must not start yet: {}", .0.join("; "))]

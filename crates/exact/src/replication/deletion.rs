@@ -56,7 +56,8 @@ impl Mirror {
             .unwrap_or_else(|| self.witnesses.have_survived(copy, &surveys.source));
         if !follows_deletion {
             return Err(Error::new(format!(
-                "its source is gone and the copy is kept; promote or delete it, or set {FOLLOW_DELETION}=true"
+                "the source topic was deleted, and its mirrored copy is kept; promote or delete the copy, or set \
+                 {FOLLOW_DELETION}=true"
             )));
         }
         self.remove_copy(copy).await
@@ -129,7 +130,7 @@ impl Mirror {
 
         if !is_gone {
             return Err(Error::new(format!(
-                "the brokers of {} disagree on whether it exists",
+                "the brokers of {} disagree on whether the source topic exists",
                 self.source.name()
             )));
         }

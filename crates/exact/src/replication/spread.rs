@@ -84,7 +84,8 @@ impl Spares {
         if let Some(error) = refusal {
             self.count_max = self.connections.len();
             tracing::info!(
-                "{}: a backlog is fetched over fewer connections, since another cannot be opened: {error}",
+                "{}: cannot open an additional connection to catch up faster; continuing with the existing \
+                 connections: {error}",
                 source.name()
             );
         }

@@ -287,7 +287,8 @@ impl Mirror {
                 // An empty commit always counts as stored, so there is a first entry.
                 let (view, end) = &beyond[0];
                 return Err(Error::new(format!(
-                    "group {group} has read {} beyond offset {}; stop its members in {site}",
+                    "group {group} has read {} beyond offset {}, where the mirrored log ends; stop its \
+                     members in {site}",
                     view.name, end.offset
                 )));
             }

@@ -149,7 +149,7 @@ impl Leftovers {
         let count = self.alive.len();
         let first = self.alive.values().min()?;
         Some(format!(
-            "the copy has values that the source has deleted or aborted: {count}, the first at offset {first}"
+            "the copy has values that the source has deleted or aborted: {count} in total, the first at offset {first}"
         ))
     }
 }

@@ -167,10 +167,11 @@ impl Mirror {
         let all_settings = None;
         let sources = describe(&self.source, any_broker, &names, all_settings).await?;
         let copies = describe(&self.target, any_broker, &names, all_settings).await?;
-        differences.extend(
-            self.outdated(surveys)
-                .map(|name| format!("the copy of {name} belongs to a deleted topic")),
-        );
+        differences.extend(self.outdated(surveys).map(|name| {
+            format!(
+                "the copy of {name} was mirrored from a source topic that has since been deleted"
+            )
+        }));
 
         let mut pairs = Vec::new();
         for name in names {

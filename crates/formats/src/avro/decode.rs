@@ -107,7 +107,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
                 "the value is too large or nested too deeply",
             )),
             _ => Err(ValueError::new(format!(
-                "it does not match its schema at byte {}",
+                "the data does not match its schema at byte {}",
                 size - self.rest.len()
             ))),
         }
@@ -381,7 +381,9 @@ fn converted(
     match underlying.flatten() {
         Some(Given::Integer(count)) => Ok(Content::Long(count as i64)),
         Some(Given::Bytes(bytes)) => Ok(Content::Bytes(bytes)),
-        _ => Err(ValueError::new("the value cannot be converted")),
+        _ => Err(ValueError::new(
+            "the value cannot be converted to the logical type of the reader's schema",
+        )),
     }
 }
 

@@ -112,7 +112,10 @@ impl ClaimResolver<'_> {
         // become a hole, so that the repair looks for them in tiered storage.
         if claim.is_alone && !claim.is_mirrored && replica.log.damage().is_short() {
             if let Err(error) = replica.log.damage_tracker().pass_lost_end(now_ms) {
-                tracing::warn!("{partition}: cannot start a repair of the log end: {error}");
+                tracing::warn!(
+                    "{partition}: cannot start to recover the records that are missing at the end of the \
+                    log: {error}"
+                );
             }
             self.dirs.suspects.notify();
         }

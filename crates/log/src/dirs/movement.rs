@@ -27,7 +27,7 @@ pub enum MoveError {
     #[error("there is no usable log directory with this id")]
     NoDirectory,
     /// The current log awaits a repair. The move can go on after that.
-    #[error("the log is waiting for a repair")]
+    #[error("the log cannot be moved until its damaged records have been repaired")]
     Suspect,
     /// The new folder could not be made.
     #[error(transparent)]

@@ -84,7 +84,7 @@ enum OlderFile {
 
 /// The work that frees a journal's older file.
 #[derive(Debug)]
-#[must_use = "the journal fills up until this retirement is run"]
+#[must_use = "call `run` to free the older write-ahead journal file; otherwise the journal fills up"]
 pub struct Retirement {
     journal: Arc<Journal>,
     up_to: Sequence,

@@ -247,7 +247,7 @@ impl Segment {
         let indexed = self.offset_index.last()?;
         if indexed.position > 0 && indexed.position >= size {
             let what = format!(
-                "the last entry points to byte {} of {size}",
+                "the last index entry points to byte {}, but the segment has only {size} bytes",
                 indexed.position
             );
             return Err(StorageError::damaged(

@@ -28,7 +28,7 @@ pub struct RwLock<T, R = rank::Leaf>(parking_lot::RwLock<T>, PhantomData<R>);
 
 /// Holds a lock until it is dropped.
 #[derive(Debug)]
-#[must_use = "the lock is released at once otherwise"]
+#[must_use = "the lock is released immediately if the guard is not kept"]
 pub struct Guard<G> {
     inner: G,
     /// Dropped after `inner`, so that the threads which it wakes find the lock free.

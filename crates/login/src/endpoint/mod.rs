@@ -54,7 +54,7 @@ impl Endpoint {
             Some(("http" | "https", _)) => {
                 return Err(SettingError::new(
                     setting,
-                    "HTTP needs the cargo feature `oauth`",
+                    "an http: or https: URL needs a build with the cargo feature `oauth`",
                 ));
             }
             _ => {

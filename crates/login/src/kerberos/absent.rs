@@ -8,8 +8,8 @@ use klamm_security::jaas::LoginModule;
 
 use super::Service;
 
-const REASON: &str = "GSSAPI, the default, needs a build with the cargo feature `gssapi`; \
-    this one has PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
+const REASON: &str = "GSSAPI, the default SASL mechanism, needs a build with the cargo feature `gssapi`; this build \
+    supports PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
 
 /// Reads a server's key from its keytab.
 ///

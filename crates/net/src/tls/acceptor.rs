@@ -121,7 +121,8 @@ impl TlsAcceptor {
         self.shake_hands_with(&TlsConnector::new(&settings)?)
             .map_err(|error| {
                 let reason =
-                    format!("nodes with these stores could not connect to each other: {error}");
+                    format!("the key store and trust store are incompatible: nodes with these stores could not connect \
+                        to each other: {error}");
                 SettingError::new("ssl.truststore.location", reason)
             })
     }

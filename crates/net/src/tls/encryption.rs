@@ -23,8 +23,9 @@ const MALFORMED: StoreError = StoreError::Malformed("PKCS#8");
 const UNSUPPORTED: StoreError = StoreError::Unusable(
     "its encryption is not supported; convert it with `openssl pkcs8 -topk8` or `keytool -importkeystore`",
 );
-const TOO_COSTLY: StoreError =
-    StoreError::Unusable("opening it would take more than 5,000,000 iterations");
+const TOO_COSTLY: StoreError = StoreError::Unusable(
+    "decrypting it would exceed the limit of 5,000,000 iterations for password-based key derivation",
+);
 
 /// The schemes of PKCS#12 (RFC 7292, C), with the bytes of their keys.
 const PKCS12_SCHEMES: [(&str, Cipher, usize); 6] = [

@@ -136,7 +136,8 @@ impl Trust {
         if self.is_public && path.len() > 2 && !self.anchors.meets_all_rules(der, others, role, now)
         {
             return Err(refusal(
-                "its chain violates the rules for public CAs; add a private CA to ssl.truststore.location",
+                "its chain violates the rules for public CAs; if its CA is private, add that CA to \
+                 ssl.truststore.location",
             ));
         }
 

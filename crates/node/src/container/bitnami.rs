@@ -53,7 +53,7 @@ pub(super) fn mounted(plan: &Plan, name: &str) -> Option<PathBuf> {
 pub(super) fn unrun_scripts(root: &Path) -> Option<String> {
     root.join(SCRIPTS).read_dir().ok()?.next()?.ok()?;
     Some(format!(
-        "the scripts in /{SCRIPTS} are not run; run them in a container that waits for this one"
+        "the scripts in /{SCRIPTS} are not run; run them in a separate container that starts after this broker is ready"
     ))
 }
 

@@ -132,7 +132,7 @@ fn check_id(
         return Ok(());
     }
     Err(Error::new(format!(
-        "{mismatch}; set the stored id, or mount another volume"
+        "{mismatch}; set the stored id in {variable}, or mount another volume"
     )))
 }
 

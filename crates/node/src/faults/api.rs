@@ -143,8 +143,8 @@ fn fault(new: NewFault) -> Result<Fault, Error> {
         (EffectName::LoseResponse, None, None) => Fault::lose_response(),
         (EffectName::Disconnect, None, None) => Fault::disconnect(),
         _ => {
-            let rule = "the error effect requires the field error, the delay effect requires delay_ms, and no other \
-                effect accepts them";
+            let rule = "a fault with the effect `error` requires the field `error`, one with the effect `delay` \
+                requires `delay_ms`, and other effects accept neither field";
             return Err(Error::Invalid(rule.to_owned()));
         }
     };

@@ -185,7 +185,7 @@ pub fn password_mechanisms(list: &str) -> Vec<&'static str> {
 
 /// Reads a file of rules for masks.
 pub fn read_masks(path: &Path) -> Result<Masks, Error> {
-    let reading = || format!("cannot read the masks in {}", path.display());
+    let reading = || format!("cannot read the data masking rules in {}", path.display());
     Masks::parse(&std::fs::read(path).context(reading)?).context(reading)
 }
 
@@ -223,7 +223,7 @@ fn choose_listener(loaded: &LoadedConfig) -> Result<(&Listener, Access), Error> 
     chosen.and_then(|(listener, access)| Some((listener, access?))).ok_or_else(|| {
         let (mechanism, others) = match openid {
             Some(_) => ("OAUTHBEARER", ""),
-            None => ("PLAIN or SCRAM", "PLAIN or SCRAM"),
+            None => ("PLAIN or SCRAM", " or one without authentication"),
         };
         Error::new(format!(
             "the console needs a broker listener with {mechanism} and without client certificates; set such a \

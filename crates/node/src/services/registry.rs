@@ -134,7 +134,8 @@ impl OfNode {
             settings.push((AUTHORIZATION.to_owned(), "acls".to_owned()));
         } else if !has_own_users && text(layers, "authorizer.class.name").is_some() {
             tracing::warn!(
-                "the schema registry does not check permissions, although the broker has ACLs; see {CALLERS}"
+                "the schema registry does not check permissions, although the broker has ACLs; to enforce them, set \
+                 {CALLERS} to a SASL listener"
             );
         }
 

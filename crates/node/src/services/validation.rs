@@ -137,7 +137,7 @@ fn client(layers: &Layers, url: &str) -> Result<Client, String> {
             }
             _ => {
                 return Err(format!(
-                    "confluent.{kind}.credentials.source must be {wanted}, with confluent.{name}"
+                    "confluent.{kind}.credentials.source must be {wanted}, and confluent.{name} must be set"
                 ));
             }
         }

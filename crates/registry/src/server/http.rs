@@ -127,8 +127,8 @@ impl Api {
 
 async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Response, Refusal> {
     let (head, body) = request.into_parts();
-    let advice =
-        "see klamm.allowed.origins and klamm.allowed.hosts, or klamm.console.hosts inside a broker";
+    let advice = "see klamm.allowed.origins and klamm.allowed.hosts, or klamm.console.hosts if the registry is \
+        embedded in a broker";
     // This refuses a request that a browser may have sent for a page of another site.
     api.guard
         .check_head(&head)

@@ -213,8 +213,8 @@ impl Server {
 
 fn callers(config: &Config) -> Result<Callers<PermissionCache>, ServerError> {
     if config.login.is_required {
-        let problem =
-            "clients authenticate as the Kafka cluster's users; remove authentication.method=BASIC";
+        let problem = "with this setting, clients authenticate as the Kafka cluster's users; remove \
+            authentication.method=BASIC";
         return Err(SettingError::new(AUTHORIZATION, problem).into());
     }
 

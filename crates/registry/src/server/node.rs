@@ -82,7 +82,7 @@ impl Node {
         Self {
             topic,
             leader: watch::Sender::new(Leader::Unknown(
-                "the first election has not completed".to_owned(),
+                "the schema registry's first leader election has not completed".to_owned(),
             )),
             is_settled: Mutex::new(false),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),

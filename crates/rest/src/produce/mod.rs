@@ -47,9 +47,9 @@ fn respelled(call: &Call, format: Format, key: Option<&RawValue>) -> Result<Opti
     if format == Format::JsonSchema && key.is_some_and(|key| key.get().starts_with('{')) {
         call.proxy.warning_of_object_keys.call_once(|| {
             tracing::warn!(
-                "a key under a JSON Schema is an object, and Klamm keeps the order of its members; with draft 7 or \
-                 older, Confluent's proxy may reorder them and add defaults, so the two proxies may choose different \
-                 partitions; see `klamm manual rest`"
+                "a record key with a JSON Schema is a JSON object, and Klamm keeps the order of its members; with \
+                 draft 7 or older, Confluent's proxy may reorder them and add defaults, so the two proxies may choose \
+                 different partitions; see `klamm manual rest`"
             );
         });
     }

@@ -146,7 +146,7 @@ impl SchemaRequest {
         subject.ok_or_else(|| {
             Problem::new(
                 400,
-                "The subject name strategy needs a schema with a record's name",
+                "The subject name strategy needs a schema that has a record name",
             )
         })
     }

@@ -164,7 +164,8 @@ async fn schema(
         return Err(Problem::new(
             422,
             format!(
-                "The format {} has no schemas; see Content-Type",
+                "The embedded format {} does not use schemas; remove the schema from the request, or change the \
+                 Content-Type",
                 format.name()
             ),
         ));

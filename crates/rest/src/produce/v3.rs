@@ -288,8 +288,8 @@ async fn encode(
         }
         (Some(_), ..) => {
             return Err(bad(
-                "A type that uses a schema can only be combined with 'schema', and other types accept no schema \
-                 fields",
+                "If 'type' is a schema format, it can only be combined with 'schema'; any other 'type' accepts no \
+                 schema fields",
             ));
         }
         (None, Some(id), None, None) => SchemaSelector::Id(id),

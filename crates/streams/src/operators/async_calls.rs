@@ -97,7 +97,9 @@ impl<K, R> InFlight<K, R> {
             Ok(Ok(result)) => return Some(result.map(Some)),
             Err(RecvTimeoutError::Timeout) => return None,
             Ok(Err(panic)) => panic_message(&*panic).to_owned(),
-            Err(RecvTimeoutError::Disconnected) => "its runtime has shut down".to_owned(),
+            Err(RecvTimeoutError::Disconnected) => {
+                "the runtime for async calls has shut down".to_owned()
+            }
         };
 
         let record = match &self.source.topic {

@@ -161,7 +161,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for TableJoiner<K, T, 
             return Ok(());
         };
         if self.view.versioned_semantics.is_on() && !flow.is_latest {
-            context.drop_record("it is older than the key's latest update");
+            context.drop_record("the record is older than the key's latest update");
             return Ok(());
         }
 

@@ -120,7 +120,7 @@ impl Application {
             .find(|store| store.engine.is_some())
         {
             let reason = format!(
-                "store {} has an engine, so it needs a state.dir and cannot be in memory",
+                "store {} has a custom storage engine, so it needs a state.dir and cannot be in memory",
                 store.name
             );
             return Err(TopologyError::InvalidArgument(reason).into());

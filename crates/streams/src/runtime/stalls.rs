@@ -141,7 +141,7 @@ fn blocked(thread: &str, link: &ThreadLink) -> Option<Stall> {
             Some(task),
             "calls",
             "one record or punctuation has caused more async calls than may be in flight, and the thread is waiting \
-             for them; a punctuation can return at `must_pause`",
+             for them; a punctuator can avoid this by returning when `context.must_pause()` is true",
         ),
         Activity::Committing => (
             None,

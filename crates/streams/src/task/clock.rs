@@ -231,9 +231,9 @@ impl TaskGraph {
             tracing::warn!(
                 task = %self.id,
                 node = self.nodes[node].name,
-                "a processor gives records earlier timestamps, so downstream windows close according to their own \
-                 records and may drop records when processing a backlog; set the time in a timestamp extractor \
-                 instead"
+                "a processor gives records earlier timestamps, so downstream windows close by stream time instead of \
+                 waiting for the watermark, and may drop records when processing a backlog; set the time in a \
+                 timestamp extractor instead"
             );
         }
     }

@@ -304,7 +304,7 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
             let before = graph.source.replace(source_of(&raw));
             graph
                 .context(node, timestamp, headers)
-                .drop_record("it has no valid timestamp");
+                .drop_record("the record has no valid timestamp");
             graph.source.replace(before);
         } else {
             self.head = Some(Head {

@@ -83,7 +83,10 @@ impl Rule {
     fn new(settings: &ConfigMap) -> Self {
         let config = ClientMetricsConfig::new(&values(settings.iter()))
             .inspect_err(|error| {
-                tracing::warn!("a client metrics subscription matches no clients: {error}")
+                tracing::warn!(
+                    "a client metrics subscription matches no clients, because its settings are \
+                    invalid: {error}"
+                )
             })
             .ok();
 
@@ -111,7 +114,10 @@ impl Rule {
         let holds = |(selector, regex): &(String, Pattern)| {
             let matches = |value: &str| {
                 let warn = |error: &MatchError| {
-                    tracing::warn!("a client metrics subscription skips a client: {error}")
+                    tracing::warn!(
+                        "a client metrics subscription skips a client, because its match pattern could not \
+                        be evaluated: {error}"
+                    )
                 };
                 regex.matches(value).inspect_err(warn) == Ok(true)
             };

@@ -48,7 +48,7 @@ impl Role {
 }
 
 /// Keeps other threads from changing the role.
-#[must_use = "the lock is released at once otherwise"]
+#[must_use = "the lock is released immediately if the guard is not kept"]
 pub(super) struct RoleGuard<'a> {
     role: &'a Role,
     machine: MutexGuard<'a, Option<Leader>>,

@@ -104,7 +104,8 @@ impl Inbox {
             if let Ok(mut connection) = dial().await {
                 let Err(error) = self.listen_on(&mut connection, &*store).await;
                 tracing::debug!(
-                    "cannot ask broker {} which objects hold its records for relay replication: {error}",
+                    "relay replication (through the object store): cannot get the list of uploaded objects from leader \
+                     broker {}: {error}",
                     self.leader_id
                 );
             }

@@ -110,7 +110,7 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         if let Way::Throttled { hold_ms } = way {
             tracing::warn!(
                 "replication through the object store is slowing down a producer, so this broker replicates directly \
-                 for {} s; `klamm cluster cost` shows what the producer needs",
+                 for {} s; `klamm cluster cost` shows the batch size that the producer needs",
                 hold_ms / 1000
             );
         }
@@ -341,7 +341,7 @@ impl Sender {
                     .map(|()| key)
             }
             None => Err(
-                "cannot generate an object key, because no log directory has a directory id"
+                "cannot generate an object store key for relay replication, because no log directory has a directory id"
                     .to_owned(),
             ),
         };

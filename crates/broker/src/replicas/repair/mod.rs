@@ -160,7 +160,10 @@ pub(super) fn note_lost_log(replicas: &Replicas, partition: &Partition) {
     if let Err(error) = partition.log().damage_tracker().note_lost_log(cause) {
         replicas.note_storage_error(&error);
     }
-    let text = format!("any earlier records are lost ({cause}); see `klamm manual disasters`");
+    let text = format!(
+        "the partition restarts with an empty log, and any earlier records are lost ({cause}); see \
+        `klamm manual disasters`"
+    );
     tell(replicas, partition, /* is_warning */ true, &text);
 }
 
@@ -440,8 +443,8 @@ impl Repair<'_> {
             repairs.set_gap_policy(GapPolicy::Keep);
         }
 
-        let text = "its missing records are not fetched from other replicas, because they need too much of the free \
-            disk space; add space, or remove them from all replicas with `klamm topic delete-records`";
+        let text = "this replica's missing records are not fetched from other replicas, because they need too much of \
+            the free disk space; add space, or remove them from all replicas with `klamm topic delete-records`";
         self.tell_once(/* is_warning */ true, text.to_owned());
     }
 

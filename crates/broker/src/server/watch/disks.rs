@@ -341,8 +341,8 @@ impl WatchedDisk {
             DiskState::NearlyFull => format!("nearly full: {}", room()),
             DiskState::Full if self.room.state() == DiskState::Full => format!("full: {}", room()),
             DiskState::Full => format!(
-                "full: {} fail although space was free a moment ago. Check its free space, inodes and quotas, and \
-                 the open file limit",
+                "full: {} fail, although the disk reported free space a moment ago. Check its free space, \
+                 inodes and quotas, and the open file limit",
                 if self.refused_ms.is_some() {
                     "appends"
                 } else {

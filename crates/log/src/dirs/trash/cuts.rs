@@ -218,7 +218,7 @@ impl CutFolders {
                     Ok(None) => {}
                     Err(error) if error.is_shortage() => volume.note_stray(path),
                     Err(error) => tracing::warn!(
-                        "{error}; it stays until you remove it with `klamm trash remove`"
+                        "{error}; the entry stays in the trash until you remove it with `klamm trash remove`"
                     ),
                 }
             }

@@ -69,7 +69,11 @@ impl KeptTopic {
 fn read_topic(disk: &dyn Disk, path: &Path) -> Result<(DeletedTopic, Vec<u8>), StorageError> {
     let lines = summed::read(disk, path, |line| Some(line.to_owned()))?;
     lines.and_then(|lines| parse_topic(&lines)).ok_or_else(|| {
-        StorageError::damaged("read", path, "it does not contain a topic description")
+        StorageError::damaged(
+            "read",
+            path,
+            "the file does not contain a topic description",
+        )
     })
 }
 

@@ -302,8 +302,9 @@ impl<'a> PlanExecutor<'a> {
             && next_offset != stopped_at
             && last.size() > 0
         {
-            let what =
-                format!("it ends at offset {next_offset}, but previously ended at {stopped_at}");
+            let what = format!(
+                "the segment ends at offset {next_offset}, but previously ended at {stopped_at}"
+            );
             return Err(StorageError::damaged("read", &last.file().path(), what));
         }
         Ok(next_offset)
@@ -489,7 +490,7 @@ impl<'a> PlanExecutor<'a> {
         let may_salvage = |base_offset: &&i64| self.survey.may_salvage(**base_offset);
         if let Some(base_offset) = order.suspects.iter().find(may_salvage) {
             let path = self.home.join(&file_name(*base_offset, FileKind::Log));
-            let what = "a leader epoch may be out of order";
+            let what = "a batch in this segment may have an out-of-order leader epoch";
             return Err(StorageError::damaged("read", &path, what));
         }
         if let Some(what) = self.damage_in(segment, &verified, next_base) {
@@ -531,7 +532,7 @@ impl<'a> PlanExecutor<'a> {
         });
         if let Some((_, last)) = misplaced {
             return Some(format!(
-                "the offset {} may be out of order",
+                "the batch with base offset {} may be out of order",
                 last.base_offset
             ));
         }

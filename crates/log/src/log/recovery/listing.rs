@@ -195,7 +195,7 @@ fn finish_renames(
         // Compaction makes no snapshots.
         if has_log && *kind != FileKind::Snapshot {
             report.repairs.push(format!(
-                "{name} is renamed to match its log file, as {in_use}"
+                "{name} is renamed to match its log file; its new name is {in_use}"
             ));
             let old = home.join(name);
             let new = home.join(&in_use);

@@ -100,8 +100,8 @@ fn check_same_issue(below: &Certificate, anchor: &Certificate) -> Result<(), &'s
     let is_other_serial = asn1::field(&named, 2).is_some_and(|named| named != anchor.serial);
     if is_other_key || (is_other_serial && anchor.is_version_3) {
         Err(
-            "it was reissued, and the certificate below it refers to the earlier version; add the earlier version to \
-             the trust store too",
+            "it was reissued, and the certificate that it signed refers to the earlier version of this CA certificate; \
+             add the earlier version to the trust store too",
         )
     } else {
         Ok(())

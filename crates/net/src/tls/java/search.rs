@@ -61,7 +61,7 @@ impl<'c, 'r> Search<'c, 'r> {
             Ok(self.path)
         } else if self.steps > STEPS_MAX {
             Err(refusal(
-                "its chain has too many certificates with the same names",
+                "the certificate chain cannot be verified, because too many certificates have the same subject names",
             ))
         } else {
             Err(self.refusal.unwrap_or(CertificateError::UnknownIssuer))
@@ -140,7 +140,10 @@ impl<'c, 'r> Search<'c, 'r> {
 
         self.signatures += 1;
         if self.signatures > SIGNATURES_MAX {
-            return Err(refusal("too many CAs have the same names as its issuers"));
+            return Err(refusal(
+                "the certificate chain cannot be verified, because too many CAs have the same names as \
+                its issuers",
+            ));
         }
 
         if self.path[at]

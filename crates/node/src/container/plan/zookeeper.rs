@@ -63,8 +63,9 @@ impl Plan {
 
         self.warnings.push(format!(
             "{origin} asks for ZooKeeper, but Klamm supports only KRaft, like Kafka 4. This node does not use \
-             ZooKeeper, and runs as a cluster of its own. If the file has other brokers, they are not in this cluster; \
-             set KAFKA_DEFAULT_REPLICATION_FACTOR=2, and the node prints the lines that join them"
+             ZooKeeper, and runs as a cluster of its own. If your Compose file has other brokers, they are not in this \
+             cluster; to join them, set KAFKA_DEFAULT_REPLICATION_FACTOR=2, and the node prints the settings \
+             that you need"
         ));
         self.made.remove(CONNECT);
         self.replaces_zookeeper = true;
@@ -85,8 +86,8 @@ impl Plan {
         } else if self.get("process.roles").is_some() {
             "Remove that variable, since process.roles is set"
         } else {
-            "klamm container start runs the only broker of a new cluster as a KRaft node, and prints the lines \
-             for several brokers"
+            "Use `klamm container start`: it runs a single new broker as a KRaft node, and prints the settings that a \
+             cluster of several brokers needs"
         };
         Err(Error::new(format!(
             "{origin} asks for ZooKeeper, but Klamm supports only KRaft, like Kafka 4. {remedy}"

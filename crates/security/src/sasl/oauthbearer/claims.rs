@@ -191,7 +191,7 @@ pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
                 .is_some_and(|has| has == true || has == "true"));
     if is_elsewhere {
         return Err(refused(
-            "is not in the token, which only says where to fetch it",
+            "is not in the token, which only says where to fetch it (a distributed claim)",
         ));
     }
 

@@ -45,7 +45,9 @@ impl JsonSchema {
 
 /// A value has too many parts to be given defaults.
 #[derive(Debug, thiserror::Error)]
-#[error("it is too large or nested too deeply to be given the reader's defaults")]
+#[error(
+    "the value is too large or nested too deeply to fill in the default values of the reader's schema"
+)]
 pub(crate) struct TooLarge;
 
 struct DefaultFiller<'g> {

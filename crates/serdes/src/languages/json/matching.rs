@@ -202,7 +202,7 @@ impl Matcher<'_> {
             let allowed = bound("minContains", 1.0)..=bound("maxContains", f64::MAX);
             ensure(
                 allowed.contains(&count),
-                "too few or too many items match contains",
+                "too few or too many array items match the schema under `contains`",
             )?;
         }
 

@@ -8,8 +8,8 @@ use klamm_formats::footprint::VALUE_BYTES;
 use super::{Block, Constant, Protobuf, Setting};
 use crate::limits::{NORMALIZING_STEPS_MAX, PARSED_BYTES_MAX};
 
-pub(super) const REFUSAL: &str =
-    "it is too large with its names and options written out; shorten them, or split the file";
+pub(super) const REFUSAL: &str = "the schema is too large once its names and options are fully expanded; \
+    shorten them, or split the file";
 
 impl Protobuf {
     pub(super) fn is_too_costly(&self) -> bool {

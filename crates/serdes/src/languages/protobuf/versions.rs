@@ -61,7 +61,7 @@ pub(crate) fn difference(own: &MessageDescriptor, earlier: &MessageDescriptor) -
     // A serde refuses a record that names another message than its own.
     if own.full_name() != earlier.full_name() {
         return Some(format!(
-            "the message was {}, and is now {}",
+            "the Protobuf message type was {}, and is now {}",
             earlier.full_name(),
             own.full_name()
         ));

@@ -159,7 +159,8 @@ fn write_processor(
         if needed.is_some_and(|needed| topology.history_ms(store).is_none_or(|kept| kept < needed))
         {
             let reason = format!(
-                "{} needs more history than table store {store} keeps",
+                "{} needs more history than table store {store} keeps; a join with a grace period requires a versioned \
+                 table whose history retention is at least that long",
                 processor.name
             );
             return Err(TopologyError::InvalidArgument(reason));

@@ -85,7 +85,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Subscribe<K, V, F> {
 impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
         if self.versioned_semantics.is_on() && !flow.is_latest {
-            context.drop_record("it is older than the key's latest update");
+            context.drop_record("the record is older than the key's latest update");
             return Ok(());
         }
         let Some(key) = flow.key::<K>() else {
@@ -122,7 +122,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
 
         // This only counts and logs the record. Its old subscription still has to end below.
         if value.is_some() && new.is_none() {
-            context.drop_record("its value has no foreign key");
+            context.drop_record("the record's value has no foreign key");
         }
         // An inner join needs an answer without a right row only to delete the result of an old
         // foreign key.

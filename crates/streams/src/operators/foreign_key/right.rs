@@ -50,7 +50,7 @@ impl<K: 'static, F: 'static> Node for Receive<K, F> {
             // A left row without a foreign key has nothing to subscribe to, but still needs its null answer.
             None if subscription.instruction == Instruction::AnswerAlways => {}
             None => {
-                context.drop_record("its foreign key is null");
+                context.drop_record("the record's foreign key is null");
                 return Ok(());
             }
         }
@@ -134,7 +134,7 @@ impl<K: 'static, F: 'static, U: Clone + 'static> Node for Announce<K, F, U> {
             return Ok(());
         };
         if self.versioned_semantics.is_on() && !flow.is_latest {
-            context.drop_record("it is older than the key's latest update");
+            context.drop_record("the record is older than the key's latest update");
             return Ok(());
         }
 

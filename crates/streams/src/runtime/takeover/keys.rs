@@ -84,8 +84,9 @@ fn keep_one(
         let schema = &store.spec.key_schema;
         if let Err(error) = application.call_out(|| schema.keep(kept)) {
             check_outage(store)?;
-            let conflict =
-                format!("its keys use a different schema, so no row would be found: {error}");
+            let conflict = format!(
+                "the stored keys use a different schema, so no lookup would find them: {error}"
+            );
             refuse(&application.config, store.spec.name(), &conflict)?;
         }
     }

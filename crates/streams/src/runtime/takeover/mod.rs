@@ -275,7 +275,7 @@ impl EarlierState {
 fn difference(before: &StoreDescription, now: &StoreDescription) -> Option<String> {
     if before.holds != now.holds {
         return Some(format!(
-            "it holds {}, and now needs {}",
+            "the store holds {}, but the topology now needs {}",
             before.holds, now.holds
         ));
     }

@@ -58,7 +58,7 @@ pub(super) fn former(
     let mut names = BTreeMap::new();
     for (now, before) in pair_up(own.iter().map(String::as_str), former_topics) {
         tracing::info!(
-            "the generated name {now} has shifted; continuing to use topic {prefix}{before}"
+            "a topology change has renumbered the generated name to {now}; continuing to use topic {prefix}{before}"
         );
         let store = |topic: &str| topic.strip_suffix(CHANGELOG).unwrap_or(topic).to_owned();
         names.insert(store(now), store(before));
@@ -124,8 +124,8 @@ pub(super) fn swap(
     };
     let other = topology.logged_stores().find(had_these_topics)?;
     Some(format!(
-        "its output topics were those of the store {}, so the two have swapped names; explicitly give the affected \
-         stores their previous names",
+        "this store now feeds the output topics that the store {} used to feed, so the two have swapped names; \
+         explicitly give the affected stores their previous names",
         topology.stored_name(other.spec.name())
     ))
 }

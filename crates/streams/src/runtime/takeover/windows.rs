@@ -54,7 +54,7 @@ pub(super) async fn conflict(
         return Ok(None);
     };
     let reason = format!(
-        "{reason}, and now needs windows of {} ms, {}",
+        "{reason}, but the topology now needs windows of {} ms, {}",
         windows.size_ms(),
         type_of(windows)
     );
@@ -111,7 +111,7 @@ fn misfit(rows: &[WindowRow], windows: Windows, is_described: bool) -> Option<Fi
 
     Some(Finding {
         reason: format!(
-            "it has a window that starts at {start} and contains a record with timestamp {timestamp}"
+            "the store has a window that starts at {start} and contains a record with timestamp {timestamp}"
         ),
         // A described store may still have rows from before a change that was accepted, so only the
         // windows of its newest record are proof.
@@ -134,7 +134,7 @@ fn missing_windows(rows: &[WindowRow], windows: Windows, is_complete: bool) -> O
             // A record's earlier windows may have been closed, but not its later ones.
             let isolated = live().filter(|row| row.reaches(time.advance_ms));
             (
-                "its stored records are missing from the windows that would overlap them",
+                "the stored windows do not overlap, as hopping windows would",
                 isolated.map(|row| row.start).collect(),
             )
         }
@@ -144,7 +144,7 @@ fn missing_windows(rows: &[WindowRow], windows: Windows, is_complete: bool) -> O
                 return None;
             }
             (
-                "none of its stored windows ends at a record, as sliding windows do",
+                "none of the stored windows ends at a record's timestamp, as sliding windows would",
                 live().map(|row| row.start).collect(),
             )
         }

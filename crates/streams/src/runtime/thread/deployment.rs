@@ -110,7 +110,7 @@ impl StreamThread {
                     thread = self.name,
                     ?status,
                     detail,
-                    "the group coordinator reports a status"
+                    "the group coordinator reports a status in its heartbeat response"
                 ),
             }
         }

@@ -85,7 +85,8 @@ async fn describe_stores(
     loop {
         match take_over(application, admin, known).await {
             Err(error) if error.is_recoverable() => {
-                tracing::warn!(%error, "could not look up the stores of earlier versions; trying again");
+                tracing::warn!(%error, "could not look up the state stores of earlier application versions; \
+                    trying again");
                 sleep(RETRY_PAUSE_MAX).await;
             }
             // Joining needs the same login and rights, and its error explains them.

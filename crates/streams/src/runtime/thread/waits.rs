@@ -79,8 +79,8 @@ impl StreamThread {
         if let Some((topic, since)) = &self.watermarks.awaited_topic {
             stalls.extend(stall("watermark", *since, &|| {
                 format!(
-                    "another version of the application commits no watermarks for {topic}, so the windows \
-                     that read it stay open until the deployment is complete"
+                    "another version of the application commits no watermarks (event-time progress) for {topic}, so \
+                     the windows downstream of that topic stay open until the deployment is complete"
                 )
             }));
         }
@@ -136,8 +136,8 @@ impl StreamThread {
             .find(|store| store.is_overfull())?;
         Stall::after_patience(&self.name, Some(active.task.id()), "memory", since, || {
             format!(
-                "store {} has {} rows in memory that are only waiting for the watermark; set state.dir so that they \
-                 can spill to disk",
+                "store {} has {} rows in memory that are only waiting for the event-time watermark to close their \
+                 windows; set state.dir so that they can spill to disk",
                 store.spec.name(),
                 store.held_rows()
             )
@@ -149,19 +149,19 @@ impl StreamThread {
         let (cause, reason) = match wait {
             Wait::Calls => (
                 "calls",
-                "its oldest async call has not completed".to_owned(),
+                "the task's oldest async call has not completed".to_owned(),
             ),
             Wait::Input(partition) => (
                 "input",
                 format!(
-                    "it is waiting for records from {partition}, which has not been read to its end"
+                    "the task is waiting for records from {partition}, which has not been read to its end"
                 ),
             ),
             Wait::Ahead(pipeline) => {
                 let holder = &self.watermarks.holders.get(pipeline)?.partition;
                 let reason = format!(
-                    "it is too far ahead of partition {holder}; klamm.max.records.ahead=-1 removes this limit, at \
-                     the cost of more open windows"
+                    "the task is too far ahead of partition {holder}, the slowest input of its downstream windows; \
+                     klamm.max.records.ahead=-1 removes this limit, at the cost of more open windows"
                 );
                 ("ahead", reason)
             }

@@ -189,8 +189,8 @@ impl Watermarks {
         match support {
             Support::Missing => {
                 return self.disable(
-                    "a group member does not commit watermarks; it runs the Java library, an earlier release or \
-                     klamm.window.closing=java",
+                    "a group member does not commit watermarks (event-time progress); it runs the Java library, an \
+                     earlier release or klamm.window.closing=java",
                 );
             }
             Support::LacksTopic(topic) => {
@@ -200,7 +200,8 @@ impl Watermarks {
         }
         if std::mem::take(&mut self.is_disabled) {
             tracing::info!(
-                "all members commit watermarks; windows wait for the slowest upstream task"
+                "all members commit watermarks (event-time progress) again, so windows wait for the slowest upstream \
+                 task before they close"
             );
         }
     }

@@ -438,7 +438,8 @@ impl StoreSlot {
         }
         // On disk, Kafka notices a late row only when its segment is gone; in memory, always.
         if put == PutOutcome::Expired || (put == PutOutcome::Late && self.spec.in_memory) {
-            context.drop_record("its timestamp is too old for the store's retention period");
+            context
+                .drop_record("the record's timestamp is too old for the store's retention period");
         }
         self.spill_if_due(Some(context.graph))
     }

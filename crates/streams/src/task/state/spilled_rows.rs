@@ -166,7 +166,8 @@ impl SpilledRows {
     }
 
     fn damaged(&self) -> TableError {
-        self.folder.error("a spilled row is missing or damaged")
+        self.folder
+            .error("a state store row that was spilled to disk is missing or damaged")
     }
 }
 

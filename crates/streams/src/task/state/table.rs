@@ -39,7 +39,8 @@ struct Temporary(Folder);
 impl Drop for Temporary {
     fn drop(&mut self) {
         if let Err(error) = self.0.remove() {
-            tracing::warn!(%error, "could not delete spilled rows");
+            tracing::warn!(%error, "could not delete the temporary files of state store rows that were \
+                spilled to disk");
         }
     }
 }

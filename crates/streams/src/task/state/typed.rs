@@ -139,7 +139,7 @@ pub(crate) fn put_version(
 ) -> ProcessResult<i64> {
     let valid_to = versions::put(slot, key, value, timestamp, retention_ms)?;
     if valid_to == NOT_PUT {
-        context.drop_record("its timestamp is too old for the store's retention period");
+        context.drop_record("the record's timestamp is too old for the store's retention period");
     }
     slot.log_row(&context.at(timestamp, context.headers), key, value);
     Ok(valid_to)
