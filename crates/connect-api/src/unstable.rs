@@ -21,4 +21,8 @@ pub use crate::source::coverage::{ACCEPTED_GAPS, GAPS_PART, TopicIds, WrittenTop
 pub use crate::source::gauges::SourceGauges;
 pub use crate::source::headers::CommonHeaders;
 pub use crate::source::sweep::{SweepOrder, SweepOutcome, SweepOutcomes, SweepStep};
+pub use crate::source::verification::{
+    CopyConnectors, CopyVerifier, ReadAllowance, TableDifference, TableVerdict, VerdictsFuture,
+    Verification, VerificationRequest, VerifyFn,
+};
 pub use crate::wording::{FailedRecord, INVALID_VALUE, at_offset, failed_record, record_cannot_be};

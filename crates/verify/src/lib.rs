@@ -1,8 +1,9 @@
-//! Compares a database with its copy, value by value, while both are written to. It is the work of
-//! `klamm database verify`, and its items may change in any release.
+//! Compares a database with its copy, value by value, while both are written to. It serves
+//! `klamm database verify` and the worker's background verification, and its items may change in any release.
 //!
 //! | Module | |
 //! |---|---|
+//! | `copy` | runs a comparison for a database copy, and finds out when its sinks have caught up |
 //! | `run.rs` | takes the tables in turn, and repeats one whose columns have changed meanwhile |
 //! | `settle.rs` | tells a row that differs from a row in flight |
 //! | `naming.rs` | says how rows differ |
@@ -17,11 +18,12 @@
 //! - A row or a column that was not compared is named in the report, and never counted as equal.
 //! - Nothing is written to either side.
 //!
-//! Everything blocks. It runs on a thread of its own, beside the runtime that drives its connections.
+//! Everything outside `copy` blocks. It runs on a thread of its own, beside the runtime that drives its connections.
 
 // Each side uses a part of the values.
 #![cfg_attr(not(feature = "all"), allow(dead_code, unused_imports))]
 
+mod copy;
 mod hidden;
 mod limits;
 mod naming;
@@ -36,6 +38,10 @@ mod spill;
 mod tests;
 mod values;
 
+pub use self::copy::{
+    Access, ComparisonEvent, Damage, Finding, TargetComparison, TargetRequest, default_targets,
+    verify_in_background,
+};
 pub use self::hidden::HiddenColumns;
 pub use self::plan::Pair;
 pub use self::report::{Differences, Report, Verdict};

@@ -1,5 +1,7 @@
 //! The result of a table's comparison.
 
+use std::fmt;
+
 /// The result for one table.
 #[derive(Debug, PartialEq)]
 #[non_exhaustive]
@@ -68,4 +70,15 @@ pub struct Differences {
     /// A condition in the source's language that all these rows meet. `None` if there are too many, or if their key
     /// allows none.
     pub condition: Option<String>,
+}
+
+impl fmt::Display for Differences {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bound = if self.is_cut { "at least " } else { "" };
+        write!(
+            f,
+            "{bound}{} changed, {} missing and {} extra",
+            self.changed, self.missing, self.extra
+        )
+    }
 }

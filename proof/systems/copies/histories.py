@@ -53,7 +53,7 @@ class Run:
 
     def play(self) -> None:
         options = ["--from", self.source.url, "--to", self.target.url]
-        self.copy.run("copy", *options, "--set=source.database.copy.compare.interval.ms=0")
+        self.copy.run("copy", *options, "--set=source.database.copy.verify.interval.ms=0")
         self.backup = self.target.backup()
 
         faults: list[Callable[[], None]] = [self.kill_worker, self.kill_target, self.back_up, self.restore]

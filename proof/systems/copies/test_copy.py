@@ -85,6 +85,16 @@ class OfPostgres(CopyCase):
         until(self.copy.tables, lambda tables: tables["c"]["state"] == "dropped")
         self.assertEqual(self.target.sql("SELECT * FROM c"), "8|9")
 
+    def test_a_negative_zero_keeps_its_sign_also_in_a_resync_straight_after_a_change_of_settings(self):
+        self.source.sql("CREATE TABLE z (id int PRIMARY KEY, r real, d float8); INSERT INTO z VALUES (1, '-0', '-0')")
+        self.start(self.source, self.started(Postgres()))
+        self.copy.becomes_current()
+        self.source.sql("INSERT INTO z VALUES (2, '-0', '-0')")
+        self.start(self.source, self.target, "--replace", "--budget=1000000")
+        self.copy.run("resync", "public.z")
+        self.become_equal()
+        self.assertEqual(self.target.sql("SELECT r, d FROM z").split(), ["-0|-0", "-0|-0"])
+
     def test_columns_are_known_by_their_ids(self):
         self.start(self.source, self.started(Postgres()))
         self.become_equal()

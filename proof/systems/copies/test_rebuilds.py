@@ -216,13 +216,16 @@ class Dependents(SqlCopyCase):
     def test_mariadb_keeps_a_hidden_foreign_key_and_exchanges_unique_values(self) -> None:
         target = MariaDbWithLog()
         table = "CREATE TABLE {0} (id int PRIMARY KEY, v int); INSERT INTO {0} VALUES (1, 1), (2, 2);"
-        self.begin(Postgres(), target, table.format("t") + table.format("u"))
+        self.begin(Postgres(), target, "".join(map(table.format, "tuw")))
         target.admin("""CREATE DATABASE other;
             CREATE TABLE other.notes (id int, FOREIGN KEY (id) REFERENCES test.t (id));
-            UPDATE test.t SET v = 0; UPDATE test.u SET v = 3 - v; CREATE UNIQUE INDEX mine ON test.u (v)""")
+            CREATE TABLE other.marks (id int, FOREIGN KEY (id) REFERENCES test.w (id));
+            UPDATE test.t SET v = 0; UPDATE test.u SET v = 3 - v; CREATE UNIQUE INDEX mine ON test.u (v);
+            UPDATE test.w SET v = v + 5; CREATE UNIQUE INDEX mine ON test.w (v)""")
         self.copy.run("resync", "--rebuild")
         self.settles()
         self.assertIn("REFERENCES `test`.`t`", target.admin("SHOW CREATE TABLE other.notes"))
+        self.assertIn("REFERENCES `test`.`w`", target.admin("SHOW CREATE TABLE other.marks"))
 
     def keeps_rows_under_a_foreign_key_between_copied_tables(self, target: Postgres | MySql) -> None:
         tables = """CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY, p int, v text);

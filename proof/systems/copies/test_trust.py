@@ -1,6 +1,7 @@
 """A copy compares the tables in doubt, keeps its position in the target, and lets no table hold up another."""
 
 import re
+import time
 from pathlib import Path
 
 from capture.test_maintenance import Superuser
@@ -118,20 +119,85 @@ class Comparisons(SqlCopyCase):
         self.assertEqual(self.writes_for("items", "DELETE FROM hosts WHERE id = 7"), "d")
         self.assertEqual(self.writes_for("links", "INSERT INTO links VALUES (0)"), "r")
 
-    def test_the_background_comparison_repairs_a_change_that_nothing_reports(self):
+
+class BackgroundVerification(SqlCopyCase):
+    OFTEN = "--set=source.database.copy.verify.interval.ms=3000"
+    ROWS = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT n, 0 FROM generate_series(1, 50) n;"
+
+    def is_verified_again(self, table):
+        earlier_ms = time.time() * 1000
+        until(self.copy.tables, lambda tables: (tables[table]["verified_ms"] or 0) > earlier_ms)
+
+    def test_a_change_in_the_source_that_nothing_reports_is_repaired(self):
         self.begin(
             MariaDbWithLog(),
             Postgres(),
             "CREATE TABLE t (id int PRIMARY KEY, v int, secret int); INSERT INTO t SELECT seq, 0, 0 FROM seq_1_to_50",
         )
-        self.assertIsNone(self.copy.tables()["t"]["compared_ms"])
+        self.assertIsNone(self.copy.tables()["t"]["verified_ms"])
         self.source.admin("SET sql_log_bin = 0; UPDATE test.t SET v = 1 WHERE id = 1; DELETE FROM test.t WHERE id = 2")
-        self.configure("--replace", "--set=source.database.copy.compare.interval.ms=3000")
+        self.configure("--replace", self.OFTEN)
 
         self.settles()
-        first_ms = until(lambda: self.copy.tables()["t"]["compared_ms"])
-        until(lambda: self.copy.tables()["t"]["compared_ms"] > first_ms)
+        self.is_verified_again("t")
         self.assertEqual(self.operations("t"), 51 * "r" + "d")
+
+    def test_rows_that_were_edited_in_the_target_are_sent_again_without_excluded_columns(self):
+        rows = self.ROWS + "ALTER TABLE t ADD secret text DEFAULT 'hunter2'"
+        self.source, self.target = self.started(Postgres()), self.started(Postgres())
+        self.source.sql(rows)
+        self.configure(self.OFTEN, self.copy.into_lake, "--exclude-columns=public.t.secret")
+        self.copy.becomes_current()
+        self.is_verified_again("t")
+
+        self.target.sql("UPDATE t SET v = 9 WHERE id = 1; DELETE FROM t WHERE id = 2")
+        becomes(lambda: self.target.sql("SELECT count(*), sum(v) FROM t"), "50|0")
+        self.is_verified_again("t")
+        self.copy.becomes_current()
+        self.assertEqual(self.operations("t"), 52 * "r")
+        self.assertNotIn("hunter2", str(self.dev.events("copy-shop.public.t")))
+
+    def test_a_table_with_foreign_rows_waits_until_an_operator_repairs_it(self):
+        self.begin(Postgres(), MariaDbWithLog(), self.ROWS + OTHER, self.OFTEN)
+        self.target.sql("INSERT INTO t VALUES (99, 0)")
+        self.copy.waits("t", "1 extra rows in the sql target; run klamm database verify shop --repair")
+        self.assertEqual(self.waiting_tables(), 1)
+
+        self.dev.kill()
+        self.dev.start()
+        self.source.sql("INSERT INTO t VALUES (51, 0); INSERT INTO other VALUES (2)")
+        becomes(lambda: self.target.sql("SELECT id FROM t WHERE id > 50 ORDER BY id").split(), ["51", "99"])
+        self.copy.waits("t", "1 extra")
+        self.is_verified_again("other")
+
+        self.copy.run("verify", "--repair", "--yes")
+        self.settles()
+
+    def test_zero_dates_and_busy_rows_raise_no_alarm(self):
+        self.source, self.target = self.started(MariaDbWithLog()), self.started(Postgres())
+        self.source.sql("""SET sql_mode = ''; CREATE TABLE t (id int PRIMARY KEY, v int, day date, at datetime NOT NULL);
+            INSERT INTO t SELECT seq, 0, '0000-00-00', '0000-00-00' FROM seq_1_to_50""")
+        self.configure(self.OFTEN)
+        self.copy.becomes_current()
+
+        def write_and_look():
+            self.source.sql("UPDATE t SET v = v + 1 WHERE id < 10")
+            table = self.copy.tables()["t"]
+            self.assertIsNone(table["reason"])
+            return table["verified_ms"]
+
+        until(write_and_look, seconds=120)
+        self.assertEqual(self.operations("t").count("r"), 50)
+
+    def test_a_copy_without_sinks_is_verified_against_its_topics(self):
+        self.source = self.started(MariaDbWithLog())
+        self.source.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT seq, 0 FROM seq_1_to_50")
+        self.copy.run("copy", "--from", self.source.url, "--to=topics", self.OFTEN)
+        self.copy.becomes_current()
+
+        self.source.admin("SET sql_log_bin = 0; DELETE FROM test.t WHERE id = 2")
+        becomes(lambda: self.operations("t"), 50 * "r" + "d")
+        self.is_verified_again("t")
 
 
 class Targets(SqlCopyCase):

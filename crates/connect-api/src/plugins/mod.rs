@@ -16,6 +16,7 @@ use std::sync::Arc;
 use self::sink::SinkFactory;
 use self::source::SourceFactory;
 use crate::config::{Config, ConfigDef, NameRule, Remark, Settings, review};
+use crate::source::verification::VerifyFn;
 use crate::{
     Converter, ConverterPlugin, Error, Predicate, PredicatePlugin, Reader, ReaderConnector,
     SinkConnector, SourceConnector, Transform, TransformPlugin, Writer, WriterConnector,
@@ -222,6 +223,7 @@ impl Plugin {
 pub struct Plugins {
     plugins: Vec<Plugin>,
     build_advice: Option<&'static str>,
+    copy_verifier: Option<VerifyFn>,
 }
 
 impl Plugins {
@@ -257,6 +259,19 @@ impl Plugins {
     #[doc(hidden)]
     pub fn build_advice(&self) -> Option<&'static str> {
         self.build_advice
+    }
+
+    /// Sets the function with which the worker verifies database copies in the background.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_copy_verifier(mut self, verify: VerifyFn) -> Self {
+        self.copy_verifier = Some(verify);
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn copy_verifier(&self) -> Option<VerifyFn> {
+        self.copy_verifier
     }
 
     /// Returns all plug-ins, sorted by class name.

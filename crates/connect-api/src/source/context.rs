@@ -10,6 +10,7 @@ use super::coverage::WrittenTopics;
 use super::gauges::SourceGauges;
 use super::headers::CommonHeaders;
 use super::sweep::SweepOutcomes;
+use super::verification::CopyVerifier;
 use crate::connector_events::ConnectorEvents;
 use crate::data::Map;
 use crate::{Error, Warnings};
@@ -101,6 +102,7 @@ pub struct SourceTaskContext {
     gauges: SourceGauges,
     sweeps: SweepOutcomes,
     topics: WrittenTopics,
+    verifier: Option<CopyVerifier>,
 }
 
 impl SourceTaskContext {
@@ -126,6 +128,7 @@ impl SourceTaskContext {
             gauges: SourceGauges::default(),
             sweeps: SweepOutcomes::default(),
             topics: WrittenTopics::default(),
+            verifier: None,
         }
     }
 
@@ -133,6 +136,17 @@ impl SourceTaskContext {
     #[must_use]
     pub fn with_gauges(self, gauges: SourceGauges) -> Self {
         Self { gauges, ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_verifier(self, verifier: Option<CopyVerifier>) -> Self {
+        Self { verifier, ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn verifier(&self) -> Option<&CopyVerifier> {
+        self.verifier.as_ref()
     }
 
     #[doc(hidden)]

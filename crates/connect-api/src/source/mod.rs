@@ -7,6 +7,7 @@ pub(crate) mod gauges;
 pub(crate) mod headers;
 mod reader;
 pub(crate) mod sweep;
+pub(crate) mod verification;
 
 use std::future::Future;
 use std::sync::Arc;

@@ -42,7 +42,7 @@ pub(super) async fn task_status(request: &Request) -> Answer {
 }
 
 /// With a restart, the jobs that it covers are shown as RESTARTING.
-pub(super) fn status_json(
+pub(crate) fn status_json(
     herder: &Herder,
     name: &str,
     restart: Option<Restart>,

@@ -33,8 +33,10 @@ use tokio::time::timeout;
 
 use self::body::Node;
 use self::guard::Guard;
+pub(crate) use self::lifecycle::status_json;
 pub(crate) use self::listeners::Listeners;
 pub(crate) use self::node::NodeState;
+pub(crate) use self::offsets::offsets_json;
 use self::response_headers::ResponseHeaders;
 use crate::Context;
 use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};

@@ -41,21 +41,28 @@ pub(super) async fn list(request: &Request) -> Answer {
     if !sight.has_messages && !matches!(plugin.kind(), PluginKind::Sink(_)) {
         return Err(withheld::offsets(name));
     }
+
+    let offsets = offsets_json(herder, name, plugin.kind(), config).await;
+    reply(200, offsets.map_err(|error| shown(Refusal::from(error)))?)
+}
+
+/// Returns a connector's offsets as `GET /connectors/NAME/offsets` has them.
+pub(crate) async fn offsets_json(
+    herder: &Herder,
+    name: &str,
+    kind: &PluginKind,
+    config: Config,
+) -> Result<Value, Error> {
     let connector = Connector {
         herder,
         name,
         config,
     };
-
-    let listed = connector
-        .stored(plugin.kind())
-        .await
-        .map_err(|error| shown(Refusal::from(error)))?
-        .into_iter();
+    let listed = connector.stored(kind).await?.into_iter();
     let offsets: Value = listed
         .map(|(partition, offset)| json!({ "partition": partition, "offset": offset }))
         .collect();
-    reply(200, json!({ "offsets": offsets }))
+    Ok(json!({ "offsets": offsets }))
 }
 
 pub(super) async fn alter(request: &Request) -> Answer {

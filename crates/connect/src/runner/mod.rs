@@ -22,6 +22,7 @@ mod sweep;
 mod tolerance;
 mod topic_creation;
 mod topic_watch;
+mod verification;
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::source_writer::{LatestOffsets, SourceWriter};
 use super::sweep::{Comparisons, Sweeper};
 use super::topic_creation::TopicCreation;
-use super::{Run, TaskParts, topic_watch};
+use super::{Run, TaskParts, topic_watch, verification};
 use crate::clients::OwnedProducer;
 use crate::config::Config;
 use crate::data::Map;
@@ -94,7 +94,8 @@ pub(super) async fn run(
         offsets.reader(),
         offered,
     )
-    .with_gauges(run.counters.source.clone());
+    .with_gauges(run.counters.source.clone())
+    .with_verifier(verification::verifier(&run.herder));
     run.warnings = context.warnings().clone();
     // A deleted topic is such a gap. Until `_watch` is dropped, the task is told the ids of its topics, including
     // those that the status topic has from earlier runs.

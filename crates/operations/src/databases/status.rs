@@ -97,8 +97,10 @@ pub struct Table {
     pub iceberg_table: Option<String>,
     /// Whether it waits at a sink, and not at the source.
     pub waits_at_target: bool,
-    /// When all its rows were last compared with its topic, or sent again.
-    pub compared_ms: Option<i64>,
+    /// When a background verification last found it equal in all targets.
+    pub verified_ms: Option<i64>,
+    /// Whether it waits only because a verification has found rows that differ.
+    pub differs: bool,
 }
 
 #[derive(Deserialize)]
@@ -111,7 +113,9 @@ struct SourceReport {
     rows: Option<u64>,
     rows_estimated: Option<u64>,
     complete_until_ms: Option<i64>,
-    compared_ms: Option<i64>,
+    verified_ms: Option<i64>,
+    #[serde(default)]
+    differs: bool,
 }
 
 #[derive(Deserialize)]
@@ -174,13 +178,18 @@ impl Table {
         } else {
             self.iceberg_table = Some(report.table.clone());
         }
-        if report.is_migrating && matches!(self.state, TableState::Current | TableState::Behind) {
+        // The sink's own news explain more than an earlier verification does.
+        let is_flowing =
+            self.differs || matches!(self.state, TableState::Current | TableState::Behind);
+        if report.is_migrating && is_flowing {
+            self.differs = false;
             self.state = TableState::Copying;
             self.reason = Some("the target is altering or rebuilding this table".to_owned());
         }
         if let Some(error) = &report.error
-            && self.state != TableState::Waiting
+            && (self.differs || self.state != TableState::Waiting)
         {
+            self.differs = false;
             self.state = TableState::Waiting;
             self.reason = Some(error.clone());
             self.waits_at_target = true;
@@ -353,7 +362,8 @@ fn table(report: SourceReport, is_fresh: bool) -> Table {
         sql_table: None,
         iceberg_table: None,
         waits_at_target: false,
-        compared_ms: report.compared_ms,
+        verified_ms: report.verified_ms,
+        differs: report.differs,
     }
 }
 

@@ -1,5 +1,6 @@
 //! The readers of a database and of its copies.
 
+mod background;
 #[cfg(feature = "iceberg")]
 mod iceberg;
 #[cfg(feature = "mongodb")]

@@ -26,10 +26,9 @@ impl Budget {
         self.debt += rows as f64;
     }
 
-    /// Whether background comparisons must wait. They leave half of the budget to the tables that are in doubt.
-    pub(super) fn is_half_spent(&self) -> bool {
-        self.rows_per_hour
-            .is_some_and(|limit| 2.0 * self.debt >= limit)
+    /// Returns the rows that a background verification may read now. It leaves half of the budget to repairs.
+    pub(super) fn background_rows(&self) -> u64 {
+        (self.rows_per_hour.unwrap_or(0.0) / 2.0 - self.debt).max(0.0) as u64
     }
 
     pub(super) fn is_spent(&self) -> bool {

@@ -180,9 +180,6 @@ impl Coverage {
                 && problem.is_none()
             {
                 sent.lacks_ids = false;
-                sent.compared_ms = self
-                    .is_copy()
-                    .then(|| jiff::Timestamp::now().as_millisecond());
             }
 
             match problem {

@@ -1,5 +1,7 @@
 //! The settings of a source that is part of a database copy. `klamm database` sets most of them.
 
+use std::time::Duration;
+
 use klamm_columns::copy;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
@@ -8,19 +10,20 @@ use super::Coverage;
 use crate::engine::{Name, Patterns, choice, chosen};
 
 const BUDGET: &str = "database.copy.rows.per.hour";
-const COMPARE_INTERVAL: &str = "database.copy.compare.interval.ms";
 const GENERATION: &str = "database.copy.generation";
 const NEW: &str = "database.copy.new";
 const REBUILT: &str = "database.copy.rebuilt.tables";
 const RELEASE: &str = "database.copy.release";
 const TYPES: &str = "database.copy.types";
+const VERIFY_INTERVAL: &str = "database.copy.verify.interval.ms";
 
 const DAY_MS: i64 = 86_400_000;
 
 pub(super) struct CopySettings {
+    pub(super) name: String,
     pub(super) rows_per_hour: u64,
-    /// `None` if tables are compared only when they are in doubt.
-    pub(super) compare_interval_ms: Option<i64>,
+    /// `None` if tables are not verified in the background.
+    pub(super) verify_interval: Option<Duration>,
     /// `Some(false)` once the copy has given up a position, so that its topics are older than its offsets.
     pub(super) release: Option<bool>,
     /// The check is that of a copy which does not exist yet.
@@ -57,8 +60,8 @@ impl CopySettings {
                     .doc("Maximum number of rows per hour that a database copy reads in snapshots while it streams \
                         changes."),
             )
-            .define(Setting::long(COMPARE_INTERVAL).optional().doc(
-                "How often a database copy compares each table in the background; 0 disables this. The default is one \
+            .define(Setting::long(VERIFY_INTERVAL).optional().doc(
+                "How often a database copy verifies each table in the background; 0 disables this. The default is one \
                  day, or 0 for a copy created by Klamm 0.3.0.",
             ))
             .define(
@@ -89,16 +92,20 @@ impl CopySettings {
 
     /// `None` for a connector that is no part of a copy.
     pub(super) fn new(config: &Config) -> Result<Option<Self>, Error> {
-        if config.get::<String>(copy::NAME)?.is_empty() {
+        let name: String = config.get(copy::NAME)?;
+        if name.is_empty() {
             return Ok(None);
         }
 
         let is_first_generation = config.get::<usize>(GENERATION)? == 1;
-        let interval_ms = config.get::<Option<i64>>(COMPARE_INTERVAL)?;
+        let interval_ms = config.get::<Option<i64>>(VERIFY_INTERVAL)?;
         let interval_ms = interval_ms.or((!is_first_generation).then_some(DAY_MS));
         Ok(Some(Self {
             rows_per_hour: config.get::<usize>(BUDGET)? as u64,
-            compare_interval_ms: interval_ms.filter(|ms| *ms > 0),
+            name,
+            verify_interval: interval_ms
+                .filter(|ms| *ms > 0)
+                .map(|ms| Duration::from_millis(ms.unsigned_abs())),
             release: config.get(RELEASE)?,
             is_new: config.get(NEW)?,
             is_first_generation,

@@ -26,6 +26,7 @@ use twox_hash::XxHash3_64;
 
 use super::budget::Budget;
 use super::states::Inspection;
+use super::verifying::Verifications;
 use super::{ALL_TABLES, Coverage, FURTHER_TABLES, Gap, GapLedger};
 use crate::engine::{Backlog, Job, Method, Name};
 use crate::limits::DROPPED_TABLES_MAX;
@@ -67,8 +68,7 @@ pub(super) struct RuntimeState {
     pub(super) described: BTreeSet<String>,
     /// Those of `jobs` whose rows are all written.
     resent: BTreeSet<String>,
-    /// The table of the last background comparison, which is not among the `jobs`.
-    pub(super) background: Option<String>,
+    pub(super) verifications: Verifications,
     /// The ids of the comparisons whose topics the worker is still reading, and the times of their marks.
     pub(super) loading: BTreeMap<String, Instant>,
     /// The ids of the comparisons of tables without a key that have not sent a row yet.
@@ -123,12 +123,9 @@ impl RuntimeState {
             let jobs = backlog.jobs().filter(|job| is_wanted(job));
             BTreeSet::from_iter(jobs.map(|job| dotted(&job.table)))
         };
-        self.jobs = tables_of(|job| !job.is_description() && job.method != Method::Background);
+        self.jobs = tables_of(|job| !job.is_description());
         self.resent = tables_of(|job| job.filter.is_none() && !job.is_comparison());
         self.described = tables_of(Job::is_description);
-
-        // A requested snapshot replaces a background comparison.
-        self.background.take_if(|table| self.jobs.contains(table));
     }
 }
 
@@ -337,12 +334,7 @@ impl Coverage {
             return true;
         }
         let state = &mut *self.state();
-        let budget = &state.work.budget;
-        let is_spent = match job.method {
-            Method::Background => budget.is_half_spent(),
-            Method::Resend | Method::Compare => budget.is_spent(),
-        };
-        !is_spent && self.loading_since(state, job).is_none()
+        !state.work.budget.is_spent() && self.loading_since(state, job).is_none()
     }
 
     /// Returns when to ask again about a job that the worker will probably be ready for at once. Most topics are
@@ -398,40 +390,42 @@ impl Coverage {
         let Some(settings) = &self.copy else {
             return Vec::new();
         };
-        let state = &mut *self.state();
-        let work = &mut state.work;
+        let mut jobs = self
+            .state()
+            .plan_snapshots(backlog, settings.rows_per_hour, now);
+        if self.state().work.is_streaming {
+            jobs.extend(self.plan_verification(now));
+            self.report(&self.state());
+        }
+        jobs
+    }
+}
+
+impl GapLedger {
+    /// Returns the snapshots and the definitions that are due.
+    fn plan_snapshots(&mut self, backlog: &Backlog, rows_per_hour: u64, now: Instant) -> Vec<Job> {
+        let work = &mut self.work;
         work.planned_at = Some(now);
-        work.budget.refill(settings.rows_per_hour, now);
+        work.budget.refill(rows_per_hour, now);
         if !work.is_streaming {
             return Vec::new();
         }
 
         let earlier_jobs = std::mem::take(&mut work.jobs);
         work.note_backlog(backlog);
-        state.forget_cascades();
+        self.forget_cascades();
 
         let mut jobs = Vec::new();
-        let captured = state.work.tables.iter();
+        let captured = self.work.tables.iter();
         let captured = captured.filter(|(_, known)| !known.seen.is_left_out);
         for table in Vec::from_iter(captured.map(|(table, _)| table.clone())) {
-            let snapshot = state.plan_snapshot(&table, earlier_jobs.contains(&table), now);
-            jobs.extend(state.plan_description(&table));
+            let snapshot = self.plan_snapshot(&table, earlier_jobs.contains(&table), now);
+            jobs.extend(self.plan_description(&table));
             jobs.extend(snapshot);
         }
-        if let Some(interval_ms) = settings.compare_interval_ms
-            && jobs.is_empty()
-            && backlog.jobs().next().is_none()
-        {
-            let now_ms = jiff::Timestamp::now().as_millisecond();
-            jobs.extend(state.plan_background(now_ms.saturating_sub(interval_ms)));
-        }
-
-        self.report(state);
         jobs
     }
-}
 
-impl GapLedger {
     /// Whether the worker is deleting the rows that a snapshot of the table did not have.
     pub(super) fn is_swept(&self, table: &str) -> bool {
         let order = self.closing.get(table);
@@ -526,10 +520,9 @@ impl GapLedger {
             Method::Compare
         };
         work.jobs.insert(table.to_owned());
-        work.background.take_if(|other| other == table);
         let job = Job::whole(known.name.clone(), method);
 
-        // The job replaces a background comparison, whose rows may be older than the change.
+        // The rows of an earlier attempt may be older than the change.
         self.give_up_closing(table);
         Some(job)
     }
@@ -553,38 +546,6 @@ impl GapLedger {
         known.described = Some(known.seen.version);
         work.described.insert(table.to_owned());
         Some(Job::description(known.name.clone()))
-    }
-
-    /// Returns a comparison of the table that has had none for the longest time, unless it had one after `due_ms`.
-    fn plan_background(&mut self, due_ms: i64) -> Option<Job> {
-        let work = &self.work;
-        let is_sweeping = work
-            .background
-            .as_ref()
-            .is_some_and(|table| self.is_swept(table));
-        if is_sweeping || work.budget.is_half_spent() {
-            return None;
-        }
-
-        let healthy = work.tables.iter().filter(|(table, known)| {
-            known.is_announced
-                && !work.changed.contains_key(*table)
-                && !work.failures.contains_key(*table)
-                && !self.is_swept(table)
-                && !self.has_gap(table)
-        });
-        let aged = healthy.filter_map(|(table, known)| {
-            let read_ms = self.sent.get(table)?.read_ms();
-            (read_ms <= due_ms).then_some((read_ms, table, &known.name))
-        });
-        let (_, table, name) = aged.min()?;
-
-        let job = Job::whole(name.clone(), Method::Background);
-        let table = table.clone();
-        self.give_up_closing(&table);
-        self.work.tables.get_mut(&table)?.begin_snapshot();
-        self.work.background = Some(table);
-        Some(job)
     }
 }
 
@@ -730,20 +691,6 @@ mod tests {
             assert_eq!(jobs.len(), descriptions);
             assert!(jobs.iter().all(Job::is_description));
         }
-    }
-
-    #[tokio::test]
-    async fn only_a_table_that_was_not_read_for_long_is_compared_in_the_background() {
-        let (coverage, _) = start(COPY, None).await;
-        exist(&coverage, &["t"]);
-        define(&coverage, Schema::int32());
-        method(&coverage);
-        coverage.note_description(&Job::description(("d".to_owned(), "t".to_owned())), false);
-
-        let state = &mut *coverage.state();
-        assert_eq!(state.plan_background(0), None);
-        let job = state.plan_background(i64::MAX).unwrap();
-        assert_eq!(job.method, Method::Background);
     }
 
     #[tokio::test]

@@ -39,9 +39,12 @@ pub(super) struct SentDefinition {
     /// When a copy sent the table's first definition. It is missing in the offsets of 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_ms: Option<i64>,
-    /// When a copy last brought the topic in line with all rows of the table.
+    /// When the last verification that found the table equal in all targets began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) compared_ms: Option<i64>,
+    pub(super) verified_ms: Option<i64>,
+    /// The differences that a verification has found since then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) difference: Option<String>,
 }
 
 /// It is stored as a list, since all tables share one record.
@@ -135,9 +138,9 @@ impl Coverage {
 }
 
 impl SentDefinition {
-    /// Returns when all rows of the table were last read, or 0 if that is not known.
-    pub(super) fn read_ms(&self) -> i64 {
-        self.compared_ms.or(self.first_ms).unwrap_or(0)
+    /// Returns when the table was last verified or first read, or 0 if that is not known.
+    pub(super) fn trusted_ms(&self) -> i64 {
+        self.verified_ms.or(self.first_ms).unwrap_or(0)
     }
 
     /// Takes the columns of a row, and returns why a sink may lack values in them. Only the sinks

@@ -10,7 +10,7 @@
 //!
 //! `topics.rs` finds the gaps of deleted topics and of reset offsets. The source of a database's copy closes its gaps
 //! by itself (`copying.rs`), and shows them as the states of its tables (`states.rs`). `definitions.rs`
-//! finds the changes of columns that its sinks cannot follow.
+//! finds the changes of columns that its sinks cannot follow, and `verifying.rs` the rows that differ for any other reason.
 //!
 //! The gaps are an offset of their own. A connector sends [`Coverage::take_record`] before the position that has
 //! passed the gap.
@@ -24,6 +24,7 @@ mod copying;
 mod definitions;
 mod states;
 mod topics;
+mod verifying;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -31,8 +32,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::unstable::{
-    ACCEPTED_GAPS as ACCEPTED_IDS, GAPS_PART, SourceGauges, SweepOrder, SweepOutcomes,
-    WrittenTopics,
+    ACCEPTED_GAPS as ACCEPTED_IDS, CopyVerifier, GAPS_PART, SourceGauges, SweepOrder,
+    SweepOutcomes, WrittenTopics,
 };
 use klamm_connect_api::{Error, SourceRecord, SourceTaskContext, Warnings};
 use serde::{Deserialize, Serialize};
@@ -68,6 +69,8 @@ pub(crate) struct Coverage {
     gauges: SourceGauges,
     sweeps: SweepOutcomes,
     topics: WrittenTopics,
+    /// `None` in a worker that cannot verify copies.
+    verifier: Option<CopyVerifier>,
     state: Mutex<GapLedger>,
 }
 
@@ -187,6 +190,7 @@ impl Coverage {
             gauges: SourceGauges::default(),
             sweeps: SweepOutcomes::default(),
             topics: WrittenTopics::default(),
+            verifier: None,
             state: Mutex::default(),
         })
     }
@@ -202,6 +206,7 @@ impl Coverage {
         self.gauges = context.gauges().clone();
         self.sweeps = context.sweeps().clone();
         self.topics = context.written_topics().clone();
+        self.verifier = context.verifier().cloned();
 
         let stored = context.offset(&self.partition).await?;
         let json = |name: &str| {

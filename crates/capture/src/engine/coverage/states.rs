@@ -5,6 +5,7 @@ use klamm_connect_api::Error;
 use serde_json::{Value, json};
 
 use super::copying::TableState;
+use super::verifying::VerificationNote;
 use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
 use crate::engine::Name;
 use crate::engine::settings::naming::TOPIC_BYTES_MAX;
@@ -114,13 +115,12 @@ impl Coverage {
 
         let cause = gaps.first().map(|gap| gap.reason.clone());
         let has_job = work.jobs.contains(table);
-        // A background comparison does not change the table's state.
-        let is_swept = state.is_swept(table) && work.background.as_deref() != Some(table);
+        let is_swept = state.is_swept(table);
         // The table's current definition is not planned yet, or still waits to be sent.
         let is_undescribed =
             known.described != Some(known.seen.version) || work.described.contains(table);
 
-        let (word, reason) = match obstacle {
+        let (mut word, mut reason) = match obstacle {
             Some(reason) => ("waiting", Some(reason)),
             None if has_job && work.budget.is_spent() => (
                 "queued",
@@ -150,9 +150,23 @@ impl Coverage {
             None => ("current", None),
         };
 
+        // A snapshot or an obstacle is more recent news than the last verification.
+        let is_flowing = ["current", "behind"].contains(&word);
+        match self.verification_note(state, table) {
+            Some(VerificationNote::Differs(note)) if is_flowing => {
+                (word, reason) = ("waiting", Some(note));
+                facts["differs"] = true.into();
+            }
+            Some(VerificationNote::Repairing(note)) if is_flowing => {
+                (word, reason) = ("behind", Some(note))
+            }
+            Some(VerificationNote::Inconclusive(note)) if word == "current" => reason = Some(note),
+            _ => {}
+        }
+
         facts["state"] = word.into();
-        if let Some(compared_ms) = state.sent.get(table).and_then(|sent| sent.compared_ms) {
-            facts["compared_ms"] = compared_ms.into();
+        if let Some(verified_ms) = state.sent.get(table).and_then(|sent| sent.verified_ms) {
+            facts["verified_ms"] = verified_ms.into();
         }
         if let Some(reason) = reason {
             facts["reason"] = reason.into();

@@ -50,8 +50,6 @@ pub(in crate::engine) enum Method {
     Resend,
     /// The worker writes only the rows that differ from the topic.
     Compare,
-    /// A comparison of a table that is not in doubt.
-    Background,
 }
 
 impl Job {
@@ -63,6 +61,14 @@ impl Job {
             after: Vec::new(),
             is_requested: true,
             method,
+        }
+    }
+
+    /// Returns a job that resends the rows that meet a condition in SQL.
+    pub(in crate::engine) fn some_rows(table: Name, condition: String) -> Self {
+        Self {
+            filter: Some(condition),
+            ..Self::whole(table, Method::Resend)
         }
     }
 
@@ -78,7 +84,7 @@ impl Job {
     }
 
     pub(in crate::engine) fn is_comparison(&self) -> bool {
-        self.method != Method::Resend
+        self.method == Method::Compare
     }
 
     /// Lets the worker drop those of a comparison's rows that the topic already has.

@@ -181,7 +181,9 @@ impl WorkerOptions {
     fn plugins(&self, settings: &Settings) -> Result<Plugins, Failure> {
         let is_set: Option<bool> =
             Config::new(ConfigDef::new(), settings.clone())?.get("klamm.exec.allow")?;
-        let plugins = klamm_connectors::plugins().with_build_advice(features::ADVICE);
+        let plugins = klamm_connectors::plugins()
+            .with_build_advice(features::ADVICE)
+            .with_copy_verifier(klamm_verify::verify_in_background);
         #[cfg(feature = "klamm-capture")]
         let plugins = plugins.with_all(klamm_capture::plugins());
         let plugins = plugins

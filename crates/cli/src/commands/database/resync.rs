@@ -1,8 +1,7 @@
 //! `klamm database resync`.
 
 use clap::Args;
-use klamm_operations::databases::{DatabaseCopy, RELEASE, Table, TableState};
-use klamm_operations::time::now_ms;
+use klamm_operations::databases::{DatabaseCopy, RELEASE};
 use serde_json::json;
 
 use super::worker;
@@ -55,8 +54,8 @@ pub(crate) struct Resync {
 
 impl Resync {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let copy = worker::find(&self.api, &self.name).await?;
         if self.restart {
+            let copy = worker::find(&self.api, &self.name).await?;
             self.restart(&copy).await?;
             return output.line(format!(
                 "database copy {} will snapshot all tables again",
@@ -64,8 +63,8 @@ impl Resync {
             ));
         }
 
-        let status = copy.status(now_ms());
-        let tables = self.chosen(&status.tables)?;
+        let copy = worker::find_started(&self.api, &self.name, worker::PATIENCE).await?;
+        let tables = worker::chosen_tables(&copy, &self.tables)?;
         let names = Vec::from_iter(tables.iter().map(|table| table.name()));
         if self.rebuild {
             let admin = self.connection.admin()?;
@@ -75,7 +74,7 @@ impl Resync {
                     listed(&names)
                 )
             })?;
-            worker::rebuild(&self.api, &admin, &copy, &tables).await?;
+            worker::rebuild(&self.api, &admin, &copy, &Vec::from_iter(&tables)).await?;
         } else {
             self.caution.announce(|| {
                 format!(
@@ -88,25 +87,6 @@ impl Resync {
 
         let count = counted(names.len() as u64, "table");
         output.line(format!("database copy {} reads {count} again", self.name))
-    }
-
-    fn chosen<'t>(&self, all: &'t [Table]) -> Result<Vec<&'t Table>, Failure> {
-        let mut present = Vec::from_iter(
-            all.iter()
-                .filter(|table| table.state != TableState::Dropped),
-        );
-        let is_unknown = |name: &&String| present.iter().all(|table| table.name() != **name);
-        let unknown = self.tables.iter().find(is_unknown);
-        if unknown.is_some() || present.is_empty() {
-            return Err(Failure::new(format!(
-                "database copy {0} reports no table{1}; see klamm database status {0}",
-                self.name,
-                unknown.map(|name| format!(" {name}")).unwrap_or_default()
-            )));
-        }
-
-        present.retain(|table| self.tables.is_empty() || self.tables.contains(&table.name()));
-        Ok(present)
     }
 
     /// The setting stays as `false`, which tells a task without a position to sweep each topic.

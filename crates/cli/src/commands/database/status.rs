@@ -92,7 +92,7 @@ fn summary(described: &[(&DatabaseCopy, Status)]) -> Table {
 }
 
 fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
-    let mut lines = Table::new(&["TABLE", "STATE", "ROWS READ", "LAG", "COMPARED", "NOTE"]);
+    let mut lines = Table::new(&["TABLE", "STATE", "ROWS READ", "LAG", "VERIFIED", "NOTE"]);
     for table in &status.tables {
         lines.row([
             table.name(),
@@ -106,7 +106,7 @@ fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
                 .map(|records| records.to_string())
                 .unwrap_or_default(),
             table
-                .compared_ms
+                .verified_ms
                 .map(|at_ms| {
                     format!(
                         "{} ago",

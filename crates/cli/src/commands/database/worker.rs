@@ -8,6 +8,7 @@ use std::time::Duration;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_operations::databases::{
     CONDITIONS, Connector, DatabaseCopy, GENERATION, REBUILT, RELEASE, STARTS, TYPES, Table,
+    TableState,
 };
 use klamm_operations::offsets::look_up;
 use klamm_operations::tables::QUERY;
@@ -19,7 +20,7 @@ use crate::commands::connect::Api;
 use crate::terminal::failure::{Context, Failure};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) async fn all(api: &Api) -> Result<Vec<DatabaseCopy>, Failure> {
     let answer = api.call("GET", &["connectors"], QUERY, None).await?;
@@ -33,6 +34,48 @@ pub(super) async fn find(api: &Api, name: &str) -> Result<DatabaseCopy, Failure>
             "there is no database copy {name}; klamm database status lists the copies"
         ))
     })
+}
+
+/// Returns the copy once its tasks have reported their tables, which they do only some seconds after each start.
+pub(super) async fn find_started(
+    api: &Api,
+    name: &str,
+    patience: Duration,
+) -> Result<DatabaseCopy, Failure> {
+    let deadline = Instant::now() + patience.min(PATIENCE);
+    loop {
+        let copy = find(api, name).await?;
+        let status = copy.status(now_ms());
+        let is_unnamed = |table: &Table| {
+            let lacks_name = copy.sql.is_some() && table.sql_table.is_none()
+                || copy.iceberg.is_some() && table.iceberg_table.is_none();
+            lacks_name && table.state == TableState::Behind
+        };
+
+        let is_starting = status.state == "starting" || status.tables.iter().any(is_unnamed);
+        if !is_starting || Instant::now() >= deadline {
+            return Ok(copy);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the tables with these names, each as `SCHEMA.TABLE`, or without names all that the source has.
+pub(super) fn chosen_tables(copy: &DatabaseCopy, names: &[String]) -> Result<Vec<Table>, Failure> {
+    let mut tables = copy.status(now_ms()).tables;
+    tables.retain(|table| table.state != TableState::Dropped);
+    let is_unknown = |name: &&String| tables.iter().all(|table| table.name() != **name);
+    let unknown = names.iter().find(is_unknown);
+    if unknown.is_some() || tables.is_empty() {
+        return Err(Failure::new(format!(
+            "database copy {0} reports no table{1}; see klamm database status {0}",
+            copy.name,
+            unknown.map(|name| format!(" {name}")).unwrap_or_default()
+        )));
+    }
+
+    tables.retain(|table| names.is_empty() || names.contains(&table.name()));
+    Ok(tables)
 }
 
 /// Sends `pause`, `resume` or `stop`.

@@ -58,6 +58,8 @@ struct Head {
 struct Rules {
     keeps_nulls: bool,
     has_numeric_decimals: bool,
+    /// Kafka reads -0.0 as 0.0. Keys still do, because databases treat the two as one key.
+    keeps_negative_zero: bool,
 }
 
 impl JsonConverter {
@@ -162,12 +164,13 @@ impl ConverterPlugin for JsonConverter {
             .define(output(null_replacement(), 1, "Replace null with default"))
     }
 
-    fn new(config: &Config, _: bool) -> Result<Self, Error> {
+    fn new(config: &Config, is_key: bool) -> Result<Self, Error> {
         let rules = Rules {
             keeps_nulls: !config.get::<bool>("replace.null.with.default")?,
             has_numeric_decimals: config
                 .get::<String>("decimal.format")?
                 .eq_ignore_ascii_case("numeric"),
+            keeps_negative_zero: !is_key,
         };
 
         let content = config

@@ -127,6 +127,12 @@ impl Rules {
                 .map_err(|error| Error::data("Invalid bytes field").caused_by(error)),
             (_, Type::String | Type::Bytes, _) => Ok(Value::Null),
             // Only the numeric types are left.
+            (_, Type::Float32, Node::Number("-0.0")) if self.keeps_negative_zero => {
+                Ok(Value::Float32(-0.0))
+            }
+            (_, Type::Float64, Node::Number("-0.0")) if self.keeps_negative_zero => {
+                Ok(Value::Float64(-0.0))
+            }
             (_, kind, Node::Number(digits)) => number(digits, kind),
             // Kafka writes these three as strings too, but reads them back as 0.
             (_, kind @ (Type::Float32 | Type::Float64), Node::String(text))

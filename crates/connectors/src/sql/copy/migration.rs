@@ -18,6 +18,9 @@ use crate::sql::table::Table;
 /// The classes of SQLSTATE for a lost connection and an interrupted statement, which may have taken effect.
 const INTERRUPTIONS: [&str; 2] = ["08", "70"];
 
+const HIDDEN_REFERENCE: &str = "a foreign key that the database user cannot see references it; drop that key, and run \
+    klamm database resync --rebuild for the table";
+
 /// Gives each column exactly its wanted type, in a table whose key needs no constraint to be dropped by name.
 const EXACT: Contents<'static> = Contents::Absent { key_constraint: "" };
 
@@ -34,6 +37,8 @@ pub(super) struct Migration {
     is_fresh: bool,
     /// A table that is dropped afterwards.
     leftover: Option<TableName>,
+    /// The statement that gives the leftover table its name back, if a foreign key turns out to reference it.
+    undo: Option<String>,
 }
 
 impl Migration {
@@ -94,7 +99,10 @@ impl Migration {
         let new = dialect.table(&state.written_name(name));
         let found = read(database, name).await?;
 
-        let obstacle = dependents::obstacle(database, name).await?;
+        let obstacle = match &state.tables.rebuild {
+            Some(rebuild) if rebuild.is_referenced => Some(HIDDEN_REFERENCE.to_owned()),
+            _ => dependents::obstacle(database, name).await?,
+        };
         // MySQL hides the foreign keys of tables that the account may not use, so a safe merge is preferred.
         let is_merge_safe = dialect == Dialect::MySql
             && alter(dialect, name, &found, served, shadow, EXACT)
@@ -123,6 +131,7 @@ impl Migration {
             migration.statements = vec![format!("RENAME TABLE {table} TO {old}, {new} TO {table}")];
             migration.tables.served = Some(shadow.clone());
             migration.leftover = Some(leftover);
+            migration.undo = Some(format!("RENAME TABLE {table} TO {new}, {old} TO {table}"));
             return Ok(migration);
         }
 
@@ -192,6 +201,7 @@ impl Migration {
             tables: state.tables.clone(),
             is_fresh: false,
             leftover: None,
+            undo: None,
         }
     }
 
@@ -228,6 +238,7 @@ impl Migration {
             shadow: Some(wanted),
             end_offset: earlier.end_offset,
             is_complete: false,
+            is_referenced: false,
         });
         self.is_fresh = true;
         Ok(())
@@ -250,6 +261,7 @@ impl Migration {
             return Ok(state);
         }
 
+        let before = state.tables.clone();
         let mut outcome = self
             .attempt(database, &mut state, offset, &self.statements)
             .await;
@@ -260,15 +272,40 @@ impl Migration {
         }
         outcome?;
 
-        if let Some(leftover) = &self.leftover {
-            let name = database.dialect.table(leftover);
-            if let Err(error) = database.query(format!("DROP TABLE {name}")).await {
-                tracing::warn!(
-                    "{name} is left over from a rebuild, and could not be dropped: {error}"
-                );
-            }
-        }
+        self.drop_leftover(database, &mut state, offset, before)
+            .await?;
         Ok(state)
+    }
+
+    /// `before` has the state's tables from before this migration.
+    async fn drop_leftover(
+        &self,
+        database: &mut Database,
+        state: &mut State,
+        offset: i64,
+        mut before: Tables,
+    ) -> Result<(), Error> {
+        let Some(leftover) = &self.leftover else {
+            return Ok(());
+        };
+        let name = database.dialect.table(leftover);
+        let Err(error) = database.query(format!("DROP TABLE {name}")).await else {
+            return Ok(());
+        };
+
+        // MySQL's foreign keys follow a renamed table, and only this refusal reveals a hidden one. With the swap
+        // undone, the next step merges the two tables instead.
+        if let (Some(undo), Some(rebuild)) = (&self.undo, &mut before.rebuild)
+            && error.to_string().contains("foreign key")
+        {
+            rebuild.is_referenced = true;
+            run_alone(database, state, offset, std::slice::from_ref(undo)).await?;
+            return state
+                .store(database, String::new(), offset, Some(before))
+                .await;
+        }
+        tracing::warn!("{name} is left over from a rebuild, and could not be dropped: {error}");
+        Ok(())
     }
 
     async fn attempt(

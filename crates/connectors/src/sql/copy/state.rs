@@ -55,6 +55,9 @@ pub(super) struct Rebuild {
     pub(super) end_offset: i64,
     /// The source has said that the shadow table has got all rows.
     pub(super) is_complete: bool,
+    /// A foreign key that the account cannot see references the served table, so that table must not be replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_referenced: bool,
 }
 
 /// The rows of a topic that the target has refused, by the hashes of their keys.

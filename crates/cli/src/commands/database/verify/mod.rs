@@ -2,19 +2,17 @@
 //!
 //! A copy is a source connector that captures a database into topics, with up to two sinks: SQL and Iceberg.
 
-mod barrier;
 mod comparison;
 mod repair;
 mod shown;
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use klamm_client::ConsumerConfig;
-use klamm_operations::databases::{DatabaseCopy, Password, Role, Table, TableState};
-use klamm_operations::time::{self, now_ms};
-use klamm_verify::{Login, Options, Report, Verdict};
+use klamm_operations::databases::{DatabaseCopy, Password, Role};
+use klamm_operations::time;
+use klamm_verify::{Finding, Login, Options, Verdict, default_targets};
 
 use super::{changes, worker};
 use crate::commands::connect::Api;
@@ -23,9 +21,6 @@ use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, outlive_reader};
 use crate::terminal::question::Consent;
-
-const START_PATIENCE: Duration = Duration::from_secs(60);
-const START_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -119,19 +114,13 @@ enum Pass {
     AfterRebuild,
 }
 
-/// The result for one table in one target.
-struct Finding {
-    table: Table,
-    role: Role,
-    report: Report,
-}
-
 impl Verify {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         // The exit code is the verdict, so a reader that leaves early must not turn it into a success.
         outlive_reader();
-        let copy = self.find_started().await?;
-        let tables = self.chosen(&copy)?;
+        let copy =
+            worker::find_started(&self.api, &self.name, self.options(Pass::First).patience).await?;
+        let tables = worker::chosen_tables(&copy, &self.tables)?;
 
         let mut findings = Vec::new();
         for role in self.roles(&copy)? {
@@ -165,54 +154,15 @@ impl Verify {
         }
     }
 
-    /// Returns the copy once its tasks name their tables, which a task does only some seconds after each start.
-    async fn find_started(&self) -> Result<DatabaseCopy, Failure> {
-        let deadline = Instant::now() + self.options(Pass::First).patience.min(START_PATIENCE);
-        loop {
-            let copy = worker::find(&self.api, &self.name).await?;
-            let status = copy.status(now_ms());
-            let is_unnamed = |table: &Table| {
-                let lacks_name = copy.sql.is_some() && table.sql_table.is_none()
-                    || copy.iceberg.is_some() && table.iceberg_table.is_none();
-                lacks_name && table.state == TableState::Behind
-            };
-
-            let is_starting = status.state == "starting" || status.tables.iter().any(is_unnamed);
-            if !is_starting || Instant::now() >= deadline {
-                return Ok(copy);
-            }
-            tokio::time::sleep(START_POLL_INTERVAL).await;
-        }
-    }
-
-    /// Returns the tables that the source reports, or those of them that the user has named.
-    fn chosen(&self, copy: &DatabaseCopy) -> Result<Vec<Table>, Failure> {
-        let mut tables = copy.status(now_ms()).tables;
-        tables.retain(|table| table.state != TableState::Dropped);
-        let is_unknown = |name: &&String| tables.iter().all(|table| table.name() != **name);
-        let unknown = self.tables.iter().find(is_unknown);
-        if unknown.is_some() || tables.is_empty() {
-            return Err(Failure::new(format!(
-                "database copy {0} reports no table{1}; see klamm database status {0}",
-                self.name,
-                unknown.map(|name| format!(" {name}")).unwrap_or_default()
-            )));
-        }
-
-        tables.retain(|table| self.tables.is_empty() || self.tables.contains(&table.name()));
-        Ok(tables)
-    }
-
     /// Returns the connectors whose output is compared. The output of the source is the topics.
     fn roles(&self, copy: &DatabaseCopy) -> Result<Vec<Role>, Failure> {
-        let sinks = Vec::from_iter(copy.sinks().map(|(role, _)| role));
         let role = match self.target {
-            None if !sinks.is_empty() => return Ok(sinks),
-            None | Some(Target::Topics) => return Ok(vec![Role::Source]),
+            None => return Ok(default_targets(copy)),
+            Some(Target::Topics) => return Ok(vec![Role::Source]),
             Some(Target::Sql) => Role::Sql,
             Some(Target::Iceberg) => Role::Iceberg,
         };
-        if !sinks.contains(&role) {
+        if copy.sinks().all(|(sink, _)| sink != role) {
             let message = format!("copy {} has no {} target", self.name, role.word());
             return Err(Failure::new(message));
         }
@@ -226,14 +176,6 @@ impl Verify {
         }
     }
 
-    fn consumer_config(&self) -> Result<ConsumerConfig, Failure> {
-        self.connection.consumer_config(&[
-            ("isolation.level", "read_committed".to_owned()),
-            ("auto.offset.reset", "earliest".to_owned()),
-            ("enable.partition.eof", "true".to_owned()),
-        ])
-    }
-
     fn source_login(&self) -> Result<Login, Failure> {
         login(
             &self.from,
@@ -244,19 +186,6 @@ impl Verify {
 
     fn target_login(&self) -> Result<Login, Failure> {
         login(&self.to, &self.to_password_file, &self.to_password_variable)
-    }
-}
-
-impl Finding {
-    fn target(&self) -> &'static str {
-        match self.role {
-            Role::Source => "topics",
-            sink => sink.word(),
-        }
-    }
-
-    fn differs(&self) -> bool {
-        matches!(self.report.verdict, Verdict::Differs(_))
     }
 }
 

@@ -5,27 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use klamm_operations::databases::{CONDITIONS, DatabaseCopy, Engine, Role, Table};
-use klamm_verify::Verdict;
+use klamm_operations::databases::{CONDITIONS, DatabaseCopy};
+use klamm_verify::{Damage, Finding};
 use serde_json::json;
 
-use super::{Finding, Pass, Verify};
+use super::{Pass, Verify};
 use crate::commands::database::worker;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::question::listed;
-
-/// A condition is a connector's setting, which has to fit into a record with those of all other tables.
-const CONDITIONS_BYTES_MAX: usize = 200_000;
-
-/// The differences of one table in all targets.
-struct Damage {
-    table: Table,
-    /// No snapshot deletes a row that was never in the topic, so only a new table is sure to lack such rows.
-    has_extra_rows: bool,
-    /// The rows to read again. `None` stands for all.
-    condition: Option<String>,
-}
 
 impl Verify {
     /// Repairs the tables that differ, and replaces their findings with those of another comparison.
@@ -34,12 +22,14 @@ impl Verify {
         findings: &mut Vec<Finding>,
         output: &mut Output,
     ) -> Result<(), Failure> {
+        // No snapshot deletes a row that was never in the topic, so only a new table is sure to lack such rows.
+        let copy = worker::find(&self.api, &self.name).await?;
+        let damages = Damage::of(findings, copy.engine()).into_iter();
         let (to_rebuild, to_resend): (Vec<_>, Vec<_>) =
-            damages(findings).partition(|damage| damage.has_extra_rows);
+            damages.partition(|damage| damage.has_extra_rows);
 
         // A connector has one request for a snapshot at a time, so the second kind waits for the first.
         if !to_resend.is_empty() {
-            let copy = worker::find(&self.api, &self.name).await?;
             self.resend(&copy, &to_resend).await?;
             let outcome = self
                 .compare_again(&to_resend, Pass::AfterRepair, findings, output)
@@ -76,20 +66,11 @@ impl Verify {
 
     async fn resend(&self, copy: &DatabaseCopy, damages: &[Damage]) -> Result<(), Failure> {
         let mut conditions = BTreeMap::new();
-        let mut bytes = 0;
         for Damage {
             table, condition, ..
         } in damages
         {
-            // A name with these signs cannot be escaped, and a snapshot of MongoDB takes no condition.
-            let is_usable = |condition: &&String| {
-                bytes += condition.len();
-                bytes <= CONDITIONS_BYTES_MAX
-                    && !condition.contains([';', '$'])
-                    && copy.engine() != Some(Engine::MongoDb)
-            };
-            let condition = condition.as_ref().filter(is_usable);
-            conditions.extend(condition.map(|condition| (table.name(), condition.clone())));
+            conditions.extend(condition.clone().map(|condition| (table.name(), condition)));
 
             let rows = if condition.is_some() {
                 "the rows that differ"
@@ -123,36 +104,4 @@ impl Verify {
         }
         Ok(())
     }
-}
-
-fn damages(findings: &[Finding]) -> impl Iterator<Item = Damage> + use<> {
-    let mut by_topic = BTreeMap::<String, Damage>::new();
-    for Finding {
-        table,
-        role,
-        report,
-    } in findings
-    {
-        let Verdict::Differs(differences) = &report.verdict else {
-            continue;
-        };
-        let mut damage = Damage {
-            table: table.clone(),
-            has_extra_rows: differences.extra > 0 && *role != Role::Source,
-            // Only the snapshot of a whole table deletes the extra rows of its topic.
-            condition: if differences.extra == 0 {
-                differences.condition.clone()
-            } else {
-                None
-            },
-        };
-
-        if let Some(other) = by_topic.remove(&table.topic) {
-            damage.has_extra_rows |= other.has_extra_rows;
-            let both = damage.condition.zip(other.condition);
-            damage.condition = both.map(|(one, another)| format!("{one} OR {another}"));
-        }
-        by_topic.insert(table.topic.clone(), damage);
-    }
-    by_topic.into_values()
 }

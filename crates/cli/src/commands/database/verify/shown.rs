@@ -1,9 +1,8 @@
 //! The result for one table, as lines and as JSON.
 
-use klamm_verify::{Differences, Report, Verdict};
+use klamm_verify::{Finding, Report, Verdict};
 use serde_json::{Value, json};
 
-use super::Finding;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -50,11 +49,7 @@ fn summary(report: &Report) -> String {
             format!("{rows} equal{columns}")
         }
         Verdict::Differs(differences) => {
-            format!(
-                "DIFFERS: {} of {}",
-                counts(differences),
-                counted(report.rows, "row")
-            )
+            format!("DIFFERS: {differences} of {}", counted(report.rows, "row"))
         }
         Verdict::Behind { rows, reason } => {
             format!(
@@ -65,18 +60,6 @@ fn summary(report: &Report) -> String {
         Verdict::Failed(reason) => format!("NOT COMPARED: {reason}"),
         _ => "NOT COMPARED".to_owned(),
     }
-}
-
-fn counts(differences: &Differences) -> String {
-    let Differences {
-        changed,
-        missing,
-        extra,
-        is_cut,
-        ..
-    } = differences;
-    let bound = if *is_cut { "at least " } else { "" };
-    format!("{bound}{changed} changed, {missing} missing and {extra} extra")
 }
 
 pub(super) fn as_json(finding: &Finding) -> Value {

@@ -10,28 +10,33 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use klamm_client::{Consumer, Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition};
+use klamm_client::{
+    Consumer, ConsumerConfig, Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition,
+};
+use klamm_connect_api::unstable::CopyConnectors;
+use klamm_connect_api::{Context, Error};
 use klamm_operations::databases::{DatabaseCopy, Role, Table, TableState};
 use klamm_operations::offsets::look_up;
 use klamm_operations::time::now_ms;
-use klamm_verify::Progress;
 use serde_json::Value;
 
-use super::Verify;
-use crate::commands::database::worker;
-use crate::terminal::failure::{Context, Failure};
+use super::find;
+use crate::Progress;
 
 /// The worker's answers serve all tables for this long.
 const FRESH_FOR: Duration = Duration::from_millis(500);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) struct Barrier<'v> {
-    command: &'v Verify,
+pub(super) struct Barrier<'c> {
+    connectors: &'c dyn CopyConnectors,
+    /// The copy's name.
+    name: String,
     /// The connector that writes the target. `Role::Source` if the target is the topics.
     role: Role,
     /// The marks by their topics.
     marks: HashMap<String, Mark>,
     seen: Option<WorkerSnapshot>,
+    consumer_config: ConsumerConfig,
     consumer: Option<Consumer>,
 }
 
@@ -63,10 +68,17 @@ enum Next {
     End(i64),
 }
 
-impl<'v> Barrier<'v> {
-    pub(super) fn new(command: &'v Verify, role: Role) -> Self {
+impl<'c> Barrier<'c> {
+    pub(super) fn new(
+        connectors: &'c dyn CopyConnectors,
+        name: &str,
+        role: Role,
+        consumer_config: ConsumerConfig,
+    ) -> Self {
         Self {
-            command,
+            connectors,
+            name: name.to_owned(),
+            consumer_config,
             role,
             marks: HashMap::new(),
             seen: None,
@@ -87,10 +99,10 @@ impl<'v> Barrier<'v> {
         let mut mark = self.marks.remove(&table.topic).unwrap_or_default();
         let progress = self.examine(&table.topic, &mut mark).await;
         self.marks.insert(table.topic.clone(), mark);
-        progress.unwrap_or_else(|failure| Progress::Behind(failure.to_string()))
+        progress.unwrap_or_else(|error| Progress::Behind(error.to_string()))
     }
 
-    async fn examine(&mut self, topic: &str, mark: &mut Mark) -> Result<Progress, Failure> {
+    async fn examine(&mut self, topic: &str, mark: &mut Mark) -> Result<Progress, Error> {
         let role = self.role;
         let seen = self.look().await?;
         let committed = committed(&seen.offsets, topic);
@@ -129,8 +141,7 @@ impl<'v> Barrier<'v> {
         })
     }
 
-    async fn look(&mut self) -> Result<&WorkerSnapshot, Failure> {
-        let Verify { api, name, .. } = self.command;
+    async fn look(&mut self) -> Result<&WorkerSnapshot, Error> {
         let seen = match self
             .seen
             .take()
@@ -138,27 +149,29 @@ impl<'v> Barrier<'v> {
         {
             Some(seen) => seen,
             None => WorkerSnapshot {
-                copy: worker::find(api, name).await?,
-                offsets: api
-                    .get(&["connectors", &self.role.connector(name), "offsets"])
-                    .await?,
+                copy: find(self.connectors, &self.name).await?,
+                offsets: match self.role {
+                    Role::Source => Value::Null,
+                    sink => self.connectors.offsets(&sink.connector(&self.name)).await?,
+                },
                 at: Instant::now(),
             },
         };
         Ok(self.seen.insert(seen))
     }
 
-    async fn end_of(&mut self, topic: &str) -> Result<i64, Failure> {
+    async fn end_of(&mut self, topic: &str) -> Result<i64, Error> {
         let partition = [TopicPartition::new(topic, 0)];
         let admin = self.consumer()?.admin();
         let isolation = IsolationLevel::ReadUncommitted;
-        let ends = look_up(&admin, &partition, OffsetSpec::Latest, isolation).await?;
+        let ends = look_up(&admin, &partition, OffsetSpec::Latest, isolation).await;
+        let ends = ends.context(format!("cannot list the offsets of topic {topic}"))?;
         let end = ends.get(&partition[0]).copied();
-        end.ok_or_else(|| Failure::new(format!("cannot find the end offset of topic {topic}")))
+        end.ok_or_else(|| Error::new(format!("cannot find the end offset of topic {topic}")))
     }
 
-    async fn next_at(&mut self, topic: &str, offset: i64) -> Result<Next, Failure> {
-        let failed = || format!("cannot read {topic}");
+    async fn next_at(&mut self, topic: &str, offset: i64) -> Result<Next, Error> {
+        let failed = &format!("cannot read {topic}");
         let consumer = self.consumer()?;
         consumer
             .assign([(TopicPartition::new(topic, 0), StartAt::Offset(offset))])
@@ -180,12 +193,11 @@ impl<'v> Barrier<'v> {
         Ok(next)
     }
 
-    fn consumer(&mut self) -> Result<&mut Consumer, Failure> {
+    fn consumer(&mut self) -> Result<&mut Consumer, Error> {
         let consumer = match self.consumer.take() {
             Some(consumer) => consumer,
             None => {
-                let config = self.command.consumer_config()?;
-                Consumer::new(config).context(|| "cannot reach the cluster".to_owned())?
+                Consumer::new(self.consumer_config.clone()).context("cannot reach the cluster")?
             }
         };
         Ok(self.consumer.insert(consumer))
@@ -231,7 +243,13 @@ fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Op
     // snapshot, `complete_until_ms` is the time up to which its topic has them.
     mark.was_read_again |= table.complete_until_ms >= Some(mark.at_ms);
     let awaits_snapshot = table.complete_until_ms.is_some() && !mark.was_read_again;
-    match table.state {
+    // A table that waits only because of an earlier verification still receives its changes.
+    let state = if table.differs {
+        TableState::Behind
+    } else {
+        table.state
+    };
+    match state {
         TableState::Current | TableState::Behind if !awaits_snapshot => {}
         // A further snapshot is not waited for. With frequent changes of that kind, the next one would always begin
         // before the sink has committed.
