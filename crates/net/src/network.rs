@@ -187,6 +187,8 @@ impl Network for TcpNetwork {
                 TcpSocket::new_v6()?
             };
             socket.set_reuseaddr(true)?;
+            // Accepted connections inherit this. As in Kafka, the kernel's settings decide when probes are sent.
+            socket.set_keepalive(true)?;
             socket.bind(address)?;
             Ok(Box::new(socket.listen(backlog)?) as Box<dyn Listener>)
         })
@@ -307,6 +309,20 @@ mod tests {
                 0
             );
         }
+    }
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn accepted_connections_have_tcp_keepalive() {
+        let any = SocketAddr::from(([127, 0, 0, 1], 0));
+        let mut listener = TcpNetwork.listen(any, 8).await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let UnattachedStream::Tcp(socket) = listener.accept().await.unwrap().stream else {
+            panic!("it is a kernel socket");
+        };
+        assert!(rustix::net::sockopt::socket_keepalive(&*socket).unwrap());
     }
 
     #[tokio::test]

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::connection_count::{TooManyConnections, connections_max};
+use crate::connections::address_limits::AddressLimits;
 use crate::connections::reset::Resetter;
 use crate::connections::seat::{Client, Seat};
 use crate::connections::{connection, handshake};
@@ -96,6 +97,7 @@ pub(crate) async fn accept_all(
     let quorum_logins = Arc::new(Semaphore::new(QUORUM_LOGINS_MAX));
     let mut next_number = 0;
     let mut pacer = Pacer::new(&name, is_limited);
+    let mut address_limits = AddressLimits::default();
     loop {
         match listener.accept().await {
             // The node is sick. A closed connection sends a client to the next broker; an open one would hang.
@@ -114,6 +116,11 @@ pub(crate) async fn accept_all(
                     continue;
                 };
 
+                let overrides = broker.config().max_connections_per_ip_overrides.clone();
+                address_limits
+                    .update(&overrides, &*broker.environment().network)
+                    .await;
+
                 entrance.wait_for_room(&broker).await;
                 if is_limited {
                     // This waits for a free place under the node's `max.connections`, and takes it.
@@ -122,7 +129,7 @@ pub(crate) async fn accept_all(
                         .place(|| connections_max(broker.environment(), &broker.config()))
                         .await;
                 }
-                let admitted = admit(&broker, accepted.peer, is_limited);
+                let admitted = admit(&broker, accepted.peer, &address_limits, is_limited);
                 hand_over(
                     &broker,
                     accepted,
@@ -250,11 +257,12 @@ fn hand_over(
 fn admit(
     broker: &Arc<Broker>,
     address: SocketAddr,
+    address_limits: &AddressLimits,
     is_limited: bool,
 ) -> Result<(u64, ConnectionPermit), TooManyConnections> {
     let config = broker.config();
     let ip = address.ip();
-    let of_this_ip = config.max_connections_per_ip_overrides.get(&ip.to_string());
+    let of_this_ip = address_limits.get(ip);
     let max_per_ip = of_this_ip.unwrap_or(config.max_connections_per_ip).max(0) as usize;
 
     let admitted = broker.connections().admit(ip, max_per_ip);

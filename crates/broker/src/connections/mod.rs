@@ -1,5 +1,6 @@
 //! Client connections: accepting them, reading frames, answering in order.
 
+mod address_limits;
 pub(crate) mod connection;
 mod handshake;
 pub(crate) mod listener;
