@@ -1,4 +1,6 @@
 //! The chart: for each load and round trip a bar, whose length is Klamm's figure as a share of Kafka's.
+//!
+//! It leaves out the loads that overload Kafka, whose short bars would flatter Klamm.
 
 use super::loads;
 use super::saved::{Case, Saved};
@@ -44,7 +46,7 @@ pub(super) fn svg(saved: &Saved) -> String {
     parts.push(text(kafka_x, TOP - 18.0, "middle", "as Kafka"));
 
     let mut y = TOP;
-    for load in loads::all() {
+    for load in loads::all().filter(|load| !load.overloads_kafka) {
         let top = y;
         for (round_trip_ms, colour) in coloured() {
             let case = Case {

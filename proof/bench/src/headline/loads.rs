@@ -10,6 +10,8 @@ pub(super) struct Load {
     pub(super) figures: &'static [&'static str],
     /// The same work without a broker.
     pub(super) bare: Option<Bare>,
+    /// Kafka cannot keep up with it on two cores, so its ratio says more about the machine than about the brokers.
+    pub(super) overloads_kafka: bool,
 }
 
 /// The clients of a load.
@@ -28,12 +30,20 @@ const fn load(name: &'static str, figures: &'static [&'static str]) -> Load {
         driver: Driver::FranzGo,
         figures,
         bare: None,
+        overloads_kafka: false,
     }
 }
 
 impl Load {
     const fn by(self, driver: Driver) -> Self {
         Self { driver, ..self }
+    }
+
+    const fn overloading(self) -> Self {
+        Self {
+            overloads_kafka: true,
+            ..self
+        }
     }
 
     const fn beside(self, bare: Bare) -> Self {
@@ -48,7 +58,8 @@ impl Load {
 pub(super) const BUSY: Load = load(
     "transaction-beside-load",
     &["A transaction beside 2,400 records a second, ms"],
-);
+)
+.overloading();
 
 /// The loads that the aim for the worst one is about.
 pub(super) static SIXTEEN: [Load; 16] = [
@@ -56,13 +67,15 @@ pub(super) static SIXTEEN: [Load; 16] = [
     load(
         "one-by-one-beside-load",
         &["One record beside 2,400 others a second, ms"],
-    ),
+    )
+    .overloading(),
     load("transaction", &["A transaction over three partitions, ms"]),
     BUSY,
     load(
         "commit-beside-load",
         &["An offset commit beside 2,400 records a second, ms"],
-    ),
+    )
+    .overloading(),
     load("bulk", &["Write 600 MB to 12 partitions, s"]).beside(Bare::Replicate { mb: 600 }),
     load("bulk-one-partition", &["Write 300 MB to one partition, s"])
         .beside(Bare::Replicate { mb: 300 }),
@@ -79,8 +92,8 @@ pub(super) static SIXTEEN: [Load; 16] = [
     load("new-replicas", &["Copy 500 MB to two new replicas, s"])
         .beside(Bare::CopyTwice { mb: 500 }),
     load("compaction", &["Compact five million records, s"]).beside(Bare::KeepAFifth { mb: 570 }),
-    load("queue", &["300,000 jobs through a share group, s"]),
-    load("fan-out", &["One record to 300 consumers, ms"]),
+    load("queue", &["300,000 jobs through a share group, s"]).overloading(),
+    load("fan-out", &["One record to 300 consumers, ms"]).overloading(),
     load("topics", &["Create 30 topics and write to each, s"]),
 ];
 

@@ -186,7 +186,8 @@ mod tests {
         fs::write(&path, format!("before\n{BEGIN}outdated\n{END}\nafter\n")).unwrap();
         let mut saved = Saved::default()
             .with("bulk", 0, 1.0, 4.0)
-            .with("bulk", 20, 3.0, 2.0);
+            .with("bulk", 20, 3.0, 2.0)
+            .with("queue", 0, 1.0, 20.0);
         saved.turns[3].is_cold = true;
         saved.setting = "Of `klamm 0.3.0 (1a2b3c4d)` on Xeon(R).".to_owned();
         write(&saved, &path).unwrap();
@@ -201,10 +202,12 @@ mod tests {
             .skip(2)
             .collect();
         let row = "| Write 600 MB to 12 partitions, s | 1.00 ÷ 4.00 = **0.25** | 3.00 ÷ 2.00† = **1.50** |  |";
-        assert_eq!(rows, [row]);
+        let overload = "| 300,000 jobs through a share group, s | 1.00 ÷ 20.0 = **0.05** |  |  |";
+        assert_eq!(rows, [row, overload]);
 
         let chart = fs::read_to_string(docs.path().join("images/loads.svg")).unwrap();
         assert!(chart.contains(">0.25<") && chart.contains(">1.50<"));
+        assert!(!chart.contains(">0.05<"));
     }
 
     #[test]
