@@ -9,15 +9,17 @@ use crate::validity::Validity;
 const HEAD: &str = "\
 # Settings
 
-Klamm reads Kafka's settings under Kafka's names, from a `.properties` file (`klamm start --config FILE`) and from the
-command line (`--set name=value`), and adds its own under `klamm.`. This page is made from the table in
-`crates/config`, and a test holds it to that table.
+Klamm accepts Kafka's settings under Kafka's names, from a `.properties` file (`klamm start --config FILE`) and from the
+command line (`--set name=value`). Its own settings start with `klamm.`. The authorizer's settings, such as
+`super.users`, are described in [ACLs](../guides/secure/acls.md). This page is generated from the table in
+`crates/config`.
 
-- **Changes**: *restart* is read from the file at start; *broker* may change while brokers run, for one of them;
-  *cluster* also for all of them. What is set for one broker comes before what is set for all, then the file, then the
-  default. Topics and groups are changed at any time.
-- **Klamm**: *yes* means that Klamm acts on it; *not needed* that it has nothing to tune; *Java class* that it loads
-  none. The last two give a warning.
+- The **Changes** column says how a setting can be changed. *restart* settings are read from the file at startup.
+  *broker* settings can also be changed for one broker while it runs, and *cluster* settings for one broker or for all.
+  A value for one broker overrides the cluster-wide value, which overrides the file. Topic and group settings can be
+  changed at any time.
+- The **Klamm** column says whether a setting has an effect. *not needed* marks a setting that tunes something that
+  Klamm does not have, and *Java class* one that names a Java plug-in. Klamm ignores both kinds, and logs a warning.
 ";
 
 /// Returns the whole page, in Markdown.

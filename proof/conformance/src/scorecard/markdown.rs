@@ -35,7 +35,7 @@ pub(crate) fn compatibility(card: &Scorecard) -> String {
         }
     }
     page.push_str(
-        "\nA result below names its version where that is not the first one of its broker.\n",
+        "\nIf a broker was tested in several versions, a result shows its version unless that is the one listed first.\n",
     );
     page.push_str("\n| Client | Check |");
     card.brokers
