@@ -1,4 +1,4 @@
-"""The guides on consumer lag, log levels, large records and fault injection: their commands print what they show."""
+"""Short guides on monitoring and development: their commands print what they show."""
 
 import json
 import re
@@ -12,6 +12,9 @@ from tutorials.page import agrees
 
 CONSUMER_LAG = "guides/monitor/consumer-lag.md"
 LOG_LEVELS = "guides/monitor/log-levels.md"
+NODE_PROBLEMS = "guides/monitor/node-problems.md"
+LOG_DUMP = "guides/monitor/log-dump.md"
+CANARY = "guides/monitor/canary.md"
 LARGE_RECORDS = "guides/develop/large-records.md"
 FAULTS = "guides/develop/faults.md"
 DEFAULT_BROKER = "127.0.0.1:9092"
@@ -70,6 +73,57 @@ class Guides(Case):
         node = start("by-module", by_module)
         self.sh(describe)
         node.wait_for("closed the connection from")
+
+    def test_events_explain_a_fenced_broker_and_a_controller_election(self) -> None:
+        self.environment["KLAMM_BOOTSTRAP"] = self.klamm("node", {}, count=3)
+        fencings, elections = blocks(NODE_PROBLEMS)
+        crashed = "refuses connections: its process has ended"
+        self.assertIn(f"`{crashed}`", (ROOT / "docs" / NODE_PROBLEMS).read_text())
+        self.assertNotIn(crashed, self.sh(fencings))
+
+        leader = int(re.findall(r"(?m)^ *(\d+) .*\bleader\b", self.sh("klamm quorum describe"))[0])
+        self.nodes.pop(leader - 1).kill()
+        survivor = re.findall(r"PLAINTEXT://([^,]+)", (self.folder / f"node{leader % 3 + 1}.properties").read_text())
+        self.environment["KLAMM_BOOTSTRAP"] = survivor[0]
+
+        until(lambda: self.sh(fencings, None), lambda events: crashed in events, what="the reason for the fencing")
+        until(lambda: self.sh(elections, None), lambda events: "has ended" in events, what="the election's reason")
+        self.assertRegex(self.sh(elections), rf"(?m)^ *(?!{leader} )\d+ .*\bleader\b")
+
+    def test_a_segment_is_dumped_and_its_truncated_batch_is_found(self) -> None:
+        self.environment["KLAMM_BOOTSTRAP"] = self.klamm("node", {"log.dirs": self.folder / "data"})
+        self.sh(r"""klamm topic create orders --partitions 1
+            printf 'a:one\nb:two\n' | klamm produce orders -K: --transactional
+            klamm consume orders --from-beginning --read-committed --max-count 2""")
+        self.nodes[0].terminate()
+        self.nodes[0].wait()
+        dump, verify = (f"cd data\n{block}" for block in blocks(LOG_DUMP))
+        dumped, damaged = code(LOG_DUMP, "text")
+
+        self.assert_prints(dump, re.sub(r"\d{4}-\S+Z", "…", dumped))
+        self.sh(verify)
+
+        # A crash leaves the first bytes of another batch at the end of the segment.
+        segment = self.folder / "data/orders-0/00000000000000000000.log"
+        batches = segment.read_bytes()
+        segment.write_bytes(batches + batches[:8])
+        self.assertIn(damaged, self.sh(verify, 1))
+
+    def test_the_canary_reports_whether_each_partition_is_available(self) -> None:
+        self.environment["KLAMM_BOOTSTRAP"] = self.klamm("node", {}, count=3)
+        create, probe = blocks(CANARY)
+        [shown] = code(CANARY, "text")
+        available = re.sub(r"(canary_duration_ms\S+) \d+", r"\1 …", shown)
+
+        self.sh(create)
+        # The second run must read its own records, not those of the first.
+        for _ in range(2):
+            self.assert_prints(probe, available)
+
+        # Rejected writes fail at once, whereas an offline partition would take the full timeout.
+        self.sh("klamm config set --topic canary max.message.bytes=20")
+        unavailable = available.replace("} 1\n", "} 0\n")
+        until(lambda: self.sh(probe), lambda printed: agrees(printed, unavailable), what="the canary to fail")
 
     def test_a_large_record_is_replicated_and_read(self) -> None:
         broker = self.klamm("node", {"default.replication.factor": 2, "min.insync.replicas": 2}, count=2)
