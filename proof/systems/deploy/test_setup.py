@@ -89,7 +89,8 @@ def test_the_manuals_cluster_is_set_up_grown_repaired_and_gets_a_new_ca(machines
 
         nodes[1]("systemctl stop klamm; find /var/lib/klamm/data -mindepth 1 -delete")
         assert "--new-disk" in admin(replace.replace(" --new-disk", ""), refusal)
-        admin(replace)
+        # The guide says to set --brokers to the number of brokers, and one has been added.
+        admin(replace.replace("--brokers 3", "--brokers 4"))
         load.goes_on()
 
         before = process_ids(nodes)
