@@ -60,6 +60,8 @@ pub(crate) const SAMPLED_NAMES_MAX: usize = 1000;
 pub(crate) const SHOWN_NAMES_MAX: usize = 200;
 /// Pauses between samples are this many times longer while no page is open.
 pub(crate) const UNWATCHED_PAUSE_FACTOR: u32 = 8;
+/// A sample that is older than this many pauses no longer shows that the cluster is healthy.
+pub(crate) const FRESH_PAUSES_MAX: u32 = 3;
 
 /// Partitions whose lag is measured as a time, in one sample and for one group. Each costs a fetch.
 pub(crate) const AGES_OF_SAMPLE_MAX: usize = 512;

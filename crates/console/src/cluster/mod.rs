@@ -57,6 +57,9 @@ pub(crate) struct View {
     pub(crate) background: Admin,
     /// Calls about all partitions have their own connections, so that pages do not queue behind them.
     pub(crate) bulk: Admin,
+    /// The connections for reads that brokers forward to the controller. Without a quorum leader such a request
+    /// blocks its connection until it times out, and all requests behind it fail with it.
+    pub(crate) forwarded: Admin,
     /// The list of all topics, and when it expires.
     topics: tokio::sync::Mutex<Option<(Topics, Instant)>>,
     latest: watch::Sender<Arc<Sample>>,
@@ -151,6 +154,7 @@ impl View {
             closed_sections: Mutex::default(),
             background: admin(),
             bulk: admin(),
+            forwarded: admin(),
             topics: tokio::sync::Mutex::default(),
             latest: watch::Sender::default(),
             wanted: Notify::new(),

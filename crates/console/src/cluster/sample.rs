@@ -17,7 +17,8 @@ use super::groups::{GroupSample, measure_ages};
 use super::nodes::Nodes;
 use super::{View, led_partitions, list_offsets};
 use crate::limits::{
-    CALL_PARTITIONS_MAX, CALL_TIMEOUT, SAMPLED_NAMES_MAX, SLOW_PATIENCE, sample_pause,
+    CALL_PARTITIONS_MAX, CALL_TIMEOUT, FRESH_PAUSES_MAX, SAMPLED_NAMES_MAX, SLOW_PATIENCE,
+    sample_pause,
 };
 use crate::problem::{Problem, Result};
 
@@ -86,14 +87,18 @@ impl Sample {
         // The brokers list no rights at all for a user without DESCRIBE.
         if !rights.is_empty() {
             sample.read_sizes(&view.bulk).await?;
-            let quorum = view.bulk.describe_quorum().await.map_err(Problem::from);
+            let quorum = view
+                .forwarded
+                .describe_quorum()
+                .await
+                .map_err(Problem::from);
             // A problem has an HTTP status. A server error means that the cluster has failed to answer, and is no
             // denial.
             sample.lacks_quorum = quorum
                 .as_ref()
                 .is_err_and(|problem| problem.status.is_server_error());
             sample.quorum = quorum.ok();
-            sample.read_expectations(&view.bulk, &topics).await;
+            sample.read_expectations(view, &topics).await;
         }
 
         sample.read_lags(view, before).await;
@@ -124,6 +129,22 @@ impl Sample {
     /// Whether a sample was taken at all.
     pub(crate) fn exists(&self) -> bool {
         self.ended.is_some()
+    }
+
+    /// Whether the sample is recent enough to describe the cluster now. During an outage the next one can take long.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.ended
+            .is_some_and(|ended| ended.elapsed() <= self.pause() * FRESH_PAUSES_MAX)
+    }
+
+    /// Returns a sample of a cluster without topics and groups.
+    #[cfg(test)]
+    pub(crate) fn of_idle_cluster() -> Self {
+        Self {
+            ended: Some(Instant::now()),
+            group_count: Some(0),
+            ..Self::default()
+        }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -199,13 +220,16 @@ impl Sample {
     }
 
     /// A failure leaves the defaults, by which every replica that is not in sync is a fault.
-    async fn read_expectations(&mut self, admin: &Admin, topics: &[Arc<Topic>]) {
+    async fn read_expectations(&mut self, view: &View, topics: &[Arc<Topic>]) {
         if !topics.iter().any(|topic| health::lacks_replicas(topic)) {
             return;
         }
-        self.expectations.min_isr = health::min_isr(admin, topics).await.unwrap_or_default();
+        self.expectations.min_isr = health::min_isr(&view.bulk, topics)
+            .await
+            .unwrap_or_default();
         if !self.lacks_quorum {
-            self.expectations.moves = admin
+            self.expectations.moves = view
+                .forwarded
                 .list_partition_reassignments(None)
                 .await
                 .unwrap_or_default();

@@ -196,12 +196,16 @@ pub(super) fn verdict(
         None if observations.is_empty() => Tone::Good,
         _ => Tone::Warning,
     };
-    let is_checking = tone == Tone::Good && (!sample.exists() || matches!(connectors, Ok(None)));
+    let is_checking = tone == Tone::Good && (!sample.is_fresh() || matches!(connectors, Ok(None)));
     html! {
         p.notice.verdict.(if is_checking { Tone::Plain } else { tone }) {
             @if is_checking {
-                strong { "Checking…" } span { "All replicas are in sync. Groups and connectors have not been checked \
-                    yet." }
+                strong { "Checking…" }
+                @if sample.is_fresh() {
+                    span { "All replicas are in sync. Connectors have not been checked yet." }
+                } @else {
+                    span { "The cluster's health is unknown until it responds." }
+                }
             } @else if tone == Tone::Good {
                 strong { "Healthy" }
                 span {
@@ -234,5 +238,28 @@ fn details_of(violation: &Violation) -> &'static str {
         "broker-fenced" | "disk-offline" | "disk-nearly-full" | "node-sick" => "#brokers",
         "connector-failed" => "/connectors",
         _ => "/doctor",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::problem::Problem;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stale_sample_is_never_healthy() {
+        let sample = Sample::of_idle_cluster();
+        let shown = || {
+            let findings = Census::default().findings(&[], &[], &sample);
+            let connectors = Err(Problem::forbidden("Not authorized."));
+            verdict(findings, &sample, &connectors).into_string()
+        };
+        assert!(shown().contains("Healthy"), "{}", shown());
+
+        tokio::time::advance(Duration::from_secs(13)).await;
+        assert!(shown().contains("health is unknown"), "{}", shown());
+        assert!(!shown().contains("Healthy"), "{}", shown());
     }
 }

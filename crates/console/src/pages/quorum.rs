@@ -20,7 +20,7 @@ const SILENCE_MS_MAX: i64 = 10_000;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let features = visit.cluster.admin.describe_features().await?;
-    let quorum = match visit.cluster.admin.describe_quorum().await {
+    let quorum = match visit.cluster.forwarded.describe_quorum().await {
         Err(error) if Problem::from(error.clone()).status.is_server_error() => {
             let remedy =
                 "Check that a majority of the controllers are running and can reach each other.";

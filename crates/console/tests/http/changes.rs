@@ -1,5 +1,7 @@
 //! Topics, groups and the cluster's health.
 
+use std::time::{Duration, Instant};
+
 use klamm_client::{Admin, AdminConfig, GroupOffset, TopicPartition};
 use klamm_embedded::Cluster;
 use klamm_harness::waiting::until_async;
@@ -173,6 +175,26 @@ async fn a_lost_broker_is_named_and_the_rest_stays_readable() {
         .await
         .is(200)
         .has("Offline");
+}
+
+/// DescribeQuorum blocks its connection while the quorum has no leader, so pages must not share it.
+#[tokio::test]
+async fn pages_load_while_the_quorum_has_no_leader() {
+    let settings = [("klamm.cut.off.detection.enable", "false")];
+    let mut cluster = Cluster::start_with(2, &settings).unwrap();
+    let visitor = Visitor::of(open_config(cluster.bootstrap_servers()));
+    visitor.get("/").await.is(200);
+    cluster.stop_node(2).unwrap();
+
+    let deadline = Instant::now() + Duration::from_secs(90);
+    loop {
+        visitor.get("/topics").await.is(200);
+        let overview = visitor.get("/").await.is(200);
+        if overview.html.contains("quorum has no leader") {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{}", overview.content());
+    }
 }
 
 #[tokio::test]
