@@ -214,7 +214,7 @@ pub(crate) fn open(
             settings.of(&partition.topic)
         },
         except: &name,
-        threads: log_threads(environment, config, &dirs),
+        threads: log_threads(environment, &settings.config, &dirs),
         now_ms,
     };
     load_partitions(&dirs, &loading)?;
@@ -627,5 +627,22 @@ mod tests {
             settings.of("keyed").is_tiered && settings.of("other").is_tiered,
             "no log start is guessed"
         );
+    }
+
+    #[test]
+    fn stored_settings_have_the_dynamic_number_of_recovery_threads() {
+        let records = vec![config(4, "", "num.recovery.threads.per.data.dir", "4")];
+        let batch = LogBatch {
+            base_offset: 0,
+            last_offset: 0,
+            leader_epoch: 1,
+            timestamp_ms: 0,
+            contents: BatchContents::Metadata(records),
+        };
+        let layers = Layers::default();
+        let broker = BrokerConfig::new(&layers).unwrap();
+        let settings =
+            StoredSettings::new(&layers, &broker, 1, (&MetadataImage::default(), &[batch]));
+        assert_eq!(settings.config.num_recovery_threads_per_data_dir, 4);
     }
 }
