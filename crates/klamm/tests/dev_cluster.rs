@@ -210,5 +210,13 @@ fn a_throttle_does_not_outlive_its_move() {
     );
     assert_eq!(cancelled, "cancelled the reassignment of killed-0\n");
     assert!(!is_throttled(port, "killed"));
+
+    // A repeated command applies its throttle to the running move, and waits for it.
+    let again = "partition reassign --topic slow --to 2 --throttle 100MB --execute";
+    let mut slow = begin_slow_move(port, "slow");
+    slow.kill().unwrap();
+    slow.wait().unwrap();
+    assert!(out(port, &Vec::from_iter(again.split(' '))).ends_with("moved\n"));
+    assert!(!is_throttled(port, "slow"));
     interrupt(cluster);
 }

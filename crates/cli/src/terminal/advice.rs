@@ -140,9 +140,9 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::TOPIC_ALREADY_EXISTS => {
             Some("the topic already exists; use --if-not-exists to ignore this")
         }
-        ErrorCode::GROUP_ID_NOT_FOUND => {
-            Some("there is no such group; klamm group list shows the groups")
-        }
+        ErrorCode::GROUP_ID_NOT_FOUND => Some(
+            "there is no such group, or it has another type; klamm group list shows the groups and their types",
+        ),
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => Some(
             "the group has members; stop its consumers first (klamm group describe --members shows them)",
         ),

@@ -266,7 +266,7 @@ fn access(security: &SecuritySettings) -> Result<Access, Failure> {
     };
 
     if mechanisms.is_empty() {
-        let remedy = "use --oidc, or add --no-login to let every user act with these credentials";
+        let remedy = "use --oidc, or add --no-login to let every user act with the credentials of this command";
         return Err(Failure::usage(format!(
             "the console's login needs PLAIN or SCRAM authentication on the cluster; {remedy}"
         )));

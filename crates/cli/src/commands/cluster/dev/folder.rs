@@ -117,7 +117,7 @@ impl Folder {
         let min_isr = if self.nodes < 3 { 1 } else { 2 };
 
         Ok(format!(
-            "# Node {id} of a development cluster; klamm cluster dev has written it once, and reads it since.\n\
+            "# Node {id} of a development cluster. klamm cluster dev never overwrites this file, so you can edit it.\n\
              process.roles=broker,controller\n\
              node.id={id}\n\
              listeners=PLAINTEXT://{HOST}:{port},CONTROLLER://{HOST}:{controller_port}\n\

@@ -151,7 +151,7 @@ impl Reassign {
                     file.display()
                 )));
             }
-            return Ok(moves::between(&current, &planned));
+            return unfinished(admin, &current, &planned).await;
         }
 
         if self.to.is_empty() {
@@ -165,7 +165,7 @@ impl Reassign {
         let replicas = self.replication_factor.map(usize::from);
         let planned = place(&current, &places, load_of(&current), replicas);
         let planned = planned.map_err(|error| Failure::new(error.to_string()))?;
-        Ok(moves::between(&current, &planned))
+        unfinished(admin, &current, &planned).await
     }
 
     fn print(
@@ -273,6 +273,20 @@ impl Reassign {
         output.flush()?;
         refused.and(cleared.map_err(Failure::from))
     }
+}
+
+/// Returns the moves that the plan needs. Those that are already under way are included, so that a repeated command
+/// waits for them and applies its throttle.
+async fn unfinished(
+    admin: &Admin,
+    current: &Assignment,
+    planned: &Assignment,
+) -> Result<Moves, Failure> {
+    let under_way = admin.list_partition_reassignments(None).await?;
+    let mut moves = moves::including(&under_way, current, &Assignment::new());
+    moves.retain(|partition, begun| planned.get(partition) == Some(&begun.after));
+    moves.extend(moves::between(current, planned));
+    Ok(moves)
 }
 
 fn read_plan(file: &Path) -> Result<(Assignment, Directories), Failure> {
