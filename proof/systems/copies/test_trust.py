@@ -173,6 +173,26 @@ class BackgroundVerification(SqlCopyCase):
         self.copy.run("verify", "--repair", "--yes")
         self.settles()
 
+    def test_a_repair_survives_renames_of_the_key(self):
+        names = [f"k{number}" for number in range(6)]
+        self.begin(Postgres(), Postgres(), "".join(self.ROWS.replace(" t ", f" {name} ") for name in names), self.OFTEN)
+        self.target.sql(";".join(f"UPDATE {name} SET v = 9 WHERE id = 1" for name in names))
+        for name in names:
+            time.sleep(3)
+            self.source.sql(f"ALTER TABLE {name} RENAME id TO renamed")
+        self.settles()
+
+    def test_a_busy_table_without_a_key_is_verified(self):
+        table = "CREATE TABLE t (v int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1)"
+        self.begin(Postgres(), Postgres(), table, self.OFTEN)
+        self.target.sql("UPDATE t SET v = -1")
+
+        def write_and_look():
+            self.source.sql("INSERT INTO t VALUES (2)")
+            return self.target.sql("SELECT min(v) FROM t") == "1"
+
+        until(write_and_look, seconds=180, pause=1)
+
     def test_zero_dates_and_busy_rows_raise_no_alarm(self):
         self.source, self.target = self.started(MariaDbWithLog()), self.started(Postgres())
         self.source.sql("""SET sql_mode = ''; CREATE TABLE t (id int PRIMARY KEY, v int, day date, at datetime NOT NULL);

@@ -9,6 +9,8 @@ const HOUR_S: f64 = 3600.0;
 pub(super) struct Budget {
     /// The rows that were read and are not paid off yet.
     debt: f64,
+    /// The same for verifications. They read whole chunks, so this can exceed their half of a small budget.
+    background_debt: f64,
     /// `None` before the first refill.
     rows_per_hour: Option<f64>,
     refilled_at: Option<Instant>,
@@ -19,20 +21,28 @@ impl Budget {
         let rate = *self.rows_per_hour.insert(rows_per_hour as f64);
         let earlier = self.refilled_at.replace(now).unwrap_or(now);
         let hours = now.saturating_duration_since(earlier).as_secs_f64() / HOUR_S;
-        self.debt = (self.debt - hours * rate).max(0.0);
+        let background_rows = self.background_debt.min(hours * rate / 2.0);
+        self.background_debt -= background_rows;
+        self.debt = (self.debt - (hours * rate - background_rows)).max(0.0);
     }
 
     pub(super) fn spend(&mut self, rows: u64) {
         self.debt += rows as f64;
     }
 
-    /// Returns the rows that a background verification may read now. It leaves half of the budget to repairs.
+    pub(super) fn spend_in_background(&mut self, rows: u64) {
+        self.background_debt += rows as f64;
+    }
+
+    /// Returns the rows that a verification may read now. It leaves half of the budget to snapshots.
     pub(super) fn background_rows(&self) -> u64 {
-        (self.rows_per_hour.unwrap_or(0.0) / 2.0 - self.debt).max(0.0) as u64
+        let half = self.rows_per_hour.unwrap_or(0.0) / 2.0;
+        (half - self.background_debt - self.debt).max(0.0) as u64
     }
 
     pub(super) fn is_spent(&self) -> bool {
-        self.rows_per_hour.is_some_and(|limit| self.debt >= limit)
+        self.rows_per_hour
+            .is_some_and(|limit| self.debt + self.background_debt.min(limit / 2.0) >= limit)
     }
 }
 
@@ -41,6 +51,21 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn a_verification_that_overshoots_leaves_half_of_the_budget() {
+        let began = Instant::now();
+        let mut budget = Budget::default();
+        budget.refill(600, began);
+        budget.spend_in_background(5000);
+        budget.spend(299);
+        assert!(!budget.is_spent());
+        budget.spend(1);
+        assert!(budget.is_spent());
+
+        budget.refill(600, began + Duration::from_secs(3600));
+        assert_eq!((budget.debt, budget.background_rows()), (0.0, 0));
+    }
 
     #[test]
     fn an_idle_day_saves_only_one_hour_and_an_excess_is_paid_off_first() {

@@ -63,11 +63,13 @@ pub(super) struct RuntimeState {
     pub(super) failures: BTreeMap<String, String>,
     /// The times of the last changes without events that no snapshot is sure to have.
     pub(super) changed: BTreeMap<String, Instant>,
-    /// The tables that the backlog reads whole, and those whose definitions it sends.
+    /// The tables that the backlog reads, and those whose definitions it sends.
     pub(super) jobs: BTreeSet<String>,
     pub(super) described: BTreeSet<String>,
     /// Those of `jobs` whose rows are all written.
     resent: BTreeSet<String>,
+    /// Those of `jobs` of which only some rows are read.
+    pub(super) partial: BTreeSet<String>,
     pub(super) verifications: Verifications,
     /// The ids of the comparisons whose topics the worker is still reading, and the times of their marks.
     pub(super) loading: BTreeMap<String, Instant>,
@@ -125,6 +127,7 @@ impl RuntimeState {
         };
         self.jobs = tables_of(|job| !job.is_description());
         self.resent = tables_of(|job| job.filter.is_none() && !job.is_comparison());
+        self.partial = tables_of(Job::is_partial);
         self.described = tables_of(Job::is_description);
     }
 }
@@ -493,9 +496,10 @@ impl GapLedger {
             known.busy.get_or_insert(now..now).end = now;
         }
 
-        // A job cannot read a table that was replaced while it waited. Only a new job resumes that table.
-        let is_stuck = is_failing && known.seen.stop.is_some();
-        let is_due = is_damaged || work.changed.contains_key(table);
+        // A job cannot read a table that was replaced while it waited, nor use a condition on a column that was
+        // renamed. Only a new job helps then.
+        let is_stuck = is_failing && (known.seen.stop.is_some() || work.partial.contains(table));
+        let is_due = is_damaged || is_stuck || work.changed.contains_key(table);
         if !is_due || (is_busy && !is_stuck) || !known.has_rested(is_damaged, now) {
             return None;
         }
@@ -712,6 +716,20 @@ mod tests {
 
         let jobs = coverage.plan(&backlog, Instant::now());
         assert!(jobs.contains(&Job::whole(name, Method::Resend)));
+    }
+
+    #[tokio::test]
+    async fn a_failing_job_for_some_rows_is_replaced_by_one_for_all() {
+        let (coverage, _) = start(COPY, None).await;
+        let name = ("d".to_owned(), "t".to_owned());
+        let mut backlog = Backlog::default();
+        backlog.add_planned(vec![Job::some_rows(name.clone(), "id = 7".to_owned())]);
+        exist(&coverage, &["t"]);
+        coverage.note_failure(&name, Some("column id does not exist"));
+
+        backlog.add_planned(coverage.plan(&backlog, Instant::now()));
+        let snapshots = Vec::from_iter(backlog.jobs().filter(|job| !job.is_description()));
+        assert_eq!(snapshots, [&Job::whole(name, Method::Resend)]);
     }
 
     #[tokio::test]

@@ -160,6 +160,7 @@ impl Coverage {
             Some(VerificationNote::Repairing(note)) if is_flowing => {
                 (word, reason) = ("behind", Some(note))
             }
+            Some(VerificationNote::Repairing(note)) if reason.is_none() => reason = Some(note),
             Some(VerificationNote::Inconclusive(note)) if word == "current" => reason = Some(note),
             _ => {}
         }

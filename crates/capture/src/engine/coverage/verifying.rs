@@ -18,6 +18,9 @@ use crate::engine::Job;
 const TABLES_MAX: usize = 20;
 /// The first pause before a table that differed, or could not be compared, is verified again.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(2);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3600);
+/// A sink that has just restarted fails the first attempts, which is not worth a note.
+const QUIET_ATTEMPTS: u32 = 3;
 
 /// The part of the verification's state that is not stored.
 #[derive(Default)]
@@ -112,6 +115,7 @@ impl Coverage {
         tracing::info!(target: "klamm_connectors::capture::coverage", "rows of {table} will be sent again: {reason}");
         let state = &mut *self.state();
         state.work.jobs.insert(table.to_owned());
+        state.work.partial.insert(table.to_owned());
         let name = state.work.tables.get(table)?.name.clone();
         Some(Job::some_rows(name, difference.condition?))
     }
@@ -126,22 +130,26 @@ impl Coverage {
         settings.verify_interval?;
 
         let retry = state.work.verifications.retries.get(table);
+        let obstacle = retry
+            .filter(|retry| retry.attempts > QUIET_ATTEMPTS)
+            .and_then(|retry| retry.obstacle.as_ref());
+        let obstacle =
+            obstacle.map(|obstacle| format!("the table could not be verified: {obstacle}"));
         let Some(summary) = &state.sent.get(table)?.difference else {
-            let obstacle = retry?.obstacle.as_ref()?;
-            return Some(VerificationNote::Inconclusive(format!(
-                "it could not be verified: {obstacle}"
-            )));
+            return obstacle.map(VerificationNote::Inconclusive);
         };
 
-        Some(if retry.is_some_and(|retry| retry.is_repair_unchecked) {
-            VerificationNote::Repairing(format!(
-                "a verification found {summary}; the table is being repaired"
-            ))
+        let is_repairing = retry.is_some_and(|retry| retry.is_repair_unchecked);
+        let outlook = match obstacle {
+            Some(obstacle) => format!("since then, {obstacle}"),
+            None if is_repairing => "the table is being repaired".to_owned(),
+            None => format!("run klamm database verify {} --repair", settings.name),
+        };
+        let note = format!("a verification found {summary}; {outlook}");
+        Some(if is_repairing {
+            VerificationNote::Repairing(note)
         } else {
-            VerificationNote::Differs(format!(
-                "a verification found {summary}; run klamm database verify {} --repair",
-                settings.name
-            ))
+            VerificationNote::Differs(note)
         })
     }
 }
@@ -155,7 +163,9 @@ impl GapLedger {
             return Vec::new();
         };
         let outcome = batch.verification.take_verdicts();
-        self.work.budget.spend(batch.verification.take_read_rows());
+        self.work
+            .budget
+            .spend_in_background(batch.verification.take_read_rows());
         let Some(outcome) = outcome else {
             *running = Some(batch);
             return Vec::new();
@@ -182,7 +192,6 @@ impl GapLedger {
         let sent = self.sent.get_mut(table)?;
         let retries = &mut self.work.verifications.retries;
         let mut retry = retries.remove(table).unwrap_or_default();
-        retry.is_repair_unchecked = false;
         retry.obstacle = None;
 
         let mut repair = None;
@@ -201,7 +210,8 @@ impl GapLedger {
                 self.is_unstored = true;
 
                 // The verification that checks a repair never starts another one, however short the interval is.
-                let may_repair = |at: Instant| retry.attempts > 1 && now >= at + interval;
+                let is_check = std::mem::take(&mut retry.is_repair_unchecked);
+                let may_repair = |at: Instant| !is_check && now >= at + interval;
                 if retry.repaired_at.is_none_or(may_repair) {
                     retry = Retry {
                         repaired_at: Some(now),
@@ -213,14 +223,14 @@ impl GapLedger {
             }
         }
 
-        let backoff = Backoff::new(RETRY_PAUSE_MIN, interval.max(RETRY_PAUSE_MIN));
+        let backoff = Backoff::new(RETRY_PAUSE_MIN, interval.min(RETRY_PAUSE_MAX));
         retry.due = Some(now + backoff.pause_after(retry.attempts));
         retry.attempts += 1;
         retries.insert(table.to_owned(), retry);
         repair
     }
 
-    /// Returns the tables to verify next, the most overdue first. A table that is about to be read again has to wait.
+    /// Returns the tables to verify next, the most overdue first. A table that is being repaired has to wait.
     fn due_tables(&self, now: Instant, now_ms: i64, interval: Duration) -> Vec<String> {
         let work = &self.work;
         let interval_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX);
@@ -235,10 +245,8 @@ impl GapLedger {
             };
             if is_due
                 && known.is_announced
-                && !work.jobs.contains(table)
-                && !work.changed.contains_key(table)
+                && !work.partial.contains(table)
                 && !work.failures.contains_key(table)
-                && !self.is_swept(table)
                 && !self.has_gap(table)
             {
                 due.push((sent.trusted_ms(), table));

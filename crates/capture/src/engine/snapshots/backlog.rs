@@ -96,6 +96,11 @@ impl Job {
         }
     }
 
+    /// Whether the job reads only the rows that meet a condition.
+    pub(in crate::engine) fn is_partial(&self) -> bool {
+        self.filter.is_some() && !self.is_description()
+    }
+
     /// Whether the job reads no row, and only sends the table's definition.
     pub(crate) fn is_description(&self) -> bool {
         self.filter.as_deref() == Some(NO_ROWS)
@@ -224,6 +229,11 @@ impl Backlog {
     /// Adds the jobs of a copy's plan. A description takes no time, so it goes first.
     pub(crate) fn add_planned(&mut self, jobs: Vec<Job>) {
         for job in jobs {
+            // A resend of all rows replaces the jobs for some of them, whose conditions may no longer be valid.
+            if job.filter.is_none() && !job.is_comparison() {
+                self.jobs
+                    .retain(|other| other.table != job.table || !other.is_partial());
+            }
             let is_description = job.is_description();
             self.push(job);
             self.jobs.rotate_right(usize::from(is_description));

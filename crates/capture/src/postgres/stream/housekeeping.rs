@@ -165,7 +165,7 @@ impl Changes<'_> {
             return Ok(());
         }
 
-        let whole = jobs.iter().filter(|job| !job.is_description());
+        let whole = jobs.iter().filter(|job| job.filter.is_none());
         let whole = Vec::from_iter(whole.map(|job| job.table.clone()));
         self.chunks.change_backlog(|backlog| {
             backlog.add_planned(jobs);

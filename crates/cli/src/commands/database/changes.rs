@@ -66,7 +66,9 @@ impl Changes {
                 continue;
             };
             // The stored secrets and the copy's state are carried over, so that they are neither lost nor a difference.
-            CopyDefinition::keep(&mut settings, &connector.settings, &is_hidden);
+            let is_kept =
+                |name: &str, value: &str| is_hidden(name, value) || name.ends_with(".password");
+            CopyDefinition::keep(&mut settings, &connector.settings, &is_kept);
             if role == Role::Source {
                 choose_types(&mut settings, &definition);
                 changes.revealed = exposure::revealed(&connector.settings, &settings);

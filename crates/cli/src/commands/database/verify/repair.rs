@@ -28,6 +28,15 @@ impl Verify {
         let (to_rebuild, to_resend): (Vec<_>, Vec<_>) =
             damages.partition(|damage| damage.has_extra_rows);
 
+        // A table may still wait for a difference that someone has fixed by hand. A new task verifies it at once.
+        let is_waiting = findings.iter().any(|finding| finding.table.differs);
+        if is_waiting && to_resend.is_empty() && to_rebuild.is_empty() {
+            let path = ["connectors", &copy.source.name, "restart"];
+            self.api
+                .call("POST", &path, "includeTasks=true", None)
+                .await?;
+        }
+
         // A connector has one request for a snapshot at a time, so the second kind waits for the first.
         if !to_resend.is_empty() {
             self.resend(&copy, &to_resend).await?;
