@@ -68,6 +68,25 @@ impl Origin<'_> {
     }
 }
 
+/// Builds the `source` blocks of one table. The rows of a snapshot share one, which a converter then writes only once.
+#[derive(Default)]
+pub(super) struct SourceBlocks {
+    /// The block of the last snapshot row, with its position, time and transaction.
+    of_snapshot: Option<((i64, i64, Option<i64>), Struct)>,
+}
+
+impl SourceBlocks {
+    pub(super) fn get(&mut self, capture: &Capture, name: &Name, origin: Origin<'_>) -> Struct {
+        if origin.phase != Phase::Snapshot {
+            return block(capture, name, origin);
+        }
+        let place = (origin.lsn, origin.time_us, origin.transaction);
+        self.of_snapshot.take_if(|(known, _)| *known != place);
+        let shared = || (place, block(capture, name, origin).into_shared());
+        self.of_snapshot.get_or_insert_with(shared).1.clone()
+    }
+}
+
 pub(super) fn schema(capture: &Capture) -> &'static Schema {
     if capture.is_debezium() {
         &DEBEZIUM
@@ -78,7 +97,7 @@ pub(super) fn schema(capture: &Capture) -> &'static Schema {
 
 /// Returns an event's `source` block, with the values in the order of its schema. That is `RELEASED` for
 /// `postgres-source`, and `DEBEZIUM` under Debezium's class name.
-pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_>) -> Struct {
+fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_>) -> Struct {
     let Origin {
         lsn,
         time_us,

@@ -31,6 +31,7 @@ pub(super) struct Table<'c> {
     /// `None` for a column that no event has.
     parsers: Vec<Option<Parser>>,
     pub(super) events: engine::Table,
+    source_blocks: source_block::SourceBlocks,
 }
 
 enum Parser {
@@ -135,6 +136,7 @@ impl<'c> Table<'c> {
             enums,
             withheld_count,
             parsers,
+            source_blocks: source_block::SourceBlocks::default(),
             events,
         })
     }
@@ -249,7 +251,9 @@ impl<'c> Table<'c> {
             op,
             before,
             after,
-            source: source_block::block(self.capture, &self.relation.name, origin),
+            source: self
+                .source_blocks
+                .get(self.capture, &self.relation.name, origin),
         })
     }
 

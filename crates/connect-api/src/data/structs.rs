@@ -1,5 +1,9 @@
 //! Structs: values for the fields of a schema.
 
+use std::fmt;
+use std::ops::Deref;
+use std::sync::Arc;
+
 use super::{Schema, Value, validate};
 use crate::Error;
 
@@ -16,7 +20,52 @@ use crate::Error;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Struct {
     schema: Schema,
-    values: Vec<Value>,
+    values: Values,
+}
+
+#[derive(Clone)]
+enum Values {
+    Own(Vec<Value>),
+    /// They are copied before a change.
+    Shared(Arc<[Value]>),
+}
+
+impl Deref for Values {
+    type Target = [Value];
+
+    fn deref(&self) -> &[Value] {
+        match self {
+            Self::Own(values) => values,
+            Self::Shared(values) => values,
+        }
+    }
+}
+
+impl Values {
+    fn into_vec(self) -> Vec<Value> {
+        match self {
+            Self::Own(values) => values,
+            Self::Shared(values) => values.to_vec(),
+        }
+    }
+
+    fn set(&mut self, index: usize, value: Value) {
+        let mut values = std::mem::replace(self, Self::Own(Vec::new())).into_vec();
+        values[index] = value;
+        *self = Self::Own(values);
+    }
+}
+
+impl PartialEq for Values {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl fmt::Debug for Values {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (**self).fmt(f)
+    }
 }
 
 impl Struct {
@@ -24,7 +73,7 @@ impl Struct {
     pub fn new(schema: &Schema) -> Self {
         Self {
             schema: schema.clone(),
-            values: vec![Value::Null; schema.fields().len()],
+            values: Values::Own(vec![Value::Null; schema.fields().len()]),
         }
     }
 
@@ -38,8 +87,27 @@ impl Struct {
         );
         Self {
             schema: schema.clone(),
-            values,
+            values: Values::Own(values),
         }
+    }
+
+    /// Returns an equal struct whose clones share its values, for one that many records repeat.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_shared(self) -> Self {
+        Self {
+            schema: self.schema,
+            values: Values::Shared(self.values.into_vec().into()),
+        }
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        matches!(self.values, Values::Shared(_))
+    }
+
+    /// Whether both are unchanged clones of one [shared](Self::into_shared) struct.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        matches!((&self.values, &other.values), (Values::Shared(own), Values::Shared(other)) if Arc::ptr_eq(own, other))
     }
 
     /// Returns this struct with the field set.
@@ -55,7 +123,7 @@ impl Struct {
         let index =
             index.ok_or_else(|| Error::data(format!("{field} is not a valid field name")))?;
         validate(Some(field), &self.schema.fields()[index].schema, &value)?;
-        self.values[index] = value;
+        self.values.set(index, value);
         Ok(())
     }
 
@@ -71,7 +139,7 @@ impl Struct {
 
     /// Returns all values in the order of the fields.
     pub fn into_values(self) -> Vec<Value> {
-        self.values
+        self.values.into_vec()
     }
 
     /// Returns a field's value, or its schema's default if it is null. `None` if there is no such
@@ -102,7 +170,7 @@ impl Struct {
 
     /// Fails if a required field is null.
     pub fn validate(&self) -> Result<(), Error> {
-        for (field, value) in self.schema.fields().iter().zip(&self.values) {
+        for (field, value) in self.schema.fields().iter().zip(self.values()) {
             if value.is_null()
                 && (field.schema.is_optional() || field.schema.default_value().is_some())
             {

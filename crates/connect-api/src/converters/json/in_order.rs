@@ -4,9 +4,19 @@
 //! Only the search for a struct's fields is done here. `read.rs` converts every other value, and also reads the
 //! payloads that this module gives up on, so it alone decides what a value means and which error a bad one gets.
 
-use super::Rules;
 use super::node::Text;
+use super::{KnownStruct, Rules};
 use crate::data::{DATE, DECIMAL, Schema, Struct, TIME, TIMESTAMP, Type, Value, validate};
+
+/// The blocks of streamed changes all differ, so only one in this many that miss the cache replaces its entry.
+const MISSES_PER_REPLACEMENT: u32 = 64;
+
+/// A `source` block of a change event that was read earlier.
+#[derive(Default)]
+pub(super) struct SourceBlockCache {
+    known: Option<KnownStruct>,
+    misses: u32,
+}
 
 impl Rules {
     /// Returns the value at the start of a text, and the rest of the text. `None` if the value has another layout or
@@ -15,13 +25,19 @@ impl Rules {
         self,
         schema: &Schema,
         text: &'j str,
+        cache: &mut SourceBlockCache,
     ) -> Option<(Value, &'j str)> {
         // The name of a logical type takes precedence over the physical type.
         if schema.kind() == Type::Struct
             && text.starts_with('{')
             && !matches!(schema.name(), Some(DATE | DECIMAL | TIME | TIMESTAMP))
         {
-            return self.read_fields(schema, text);
+            let (value, rest) = if schema.name().is_some_and(|name| name.ends_with(".Source")) {
+                self.read_source_block(schema, text, cache)?
+            } else {
+                self.read_fields(schema, text, cache)?
+            };
+            return Some((value.into(), rest));
         }
 
         let (first, rest) = Text::split_first(text)?;
@@ -30,7 +46,36 @@ impl Rules {
         Some((value, rest))
     }
 
-    fn read_fields<'j>(self, schema: &Schema, mut rest: &'j str) -> Option<(Value, &'j str)> {
+    fn read_source_block<'j>(
+        self,
+        schema: &Schema,
+        text: &'j str,
+        cache: &mut SourceBlockCache,
+    ) -> Option<(Struct, &'j str)> {
+        if let Some(known) = &cache.known
+            && known.value.schema().is_same(schema)
+            && text.as_bytes().starts_with(&known.text)
+        {
+            return Some((known.value.clone(), &text[known.text.len()..]));
+        }
+
+        let (value, rest) = self.read_fields(schema, text, cache)?;
+        if cache.misses == 0 {
+            cache.known = Some(KnownStruct {
+                value: value.clone().into_shared(),
+                text: text.as_bytes()[..text.len() - rest.len()].to_vec(),
+            });
+        }
+        cache.misses = (cache.misses + 1) % MISSES_PER_REPLACEMENT;
+        Some((value, rest))
+    }
+
+    fn read_fields<'j>(
+        self,
+        schema: &Schema,
+        mut rest: &'j str,
+        cache: &mut SourceBlockCache,
+    ) -> Option<(Struct, &'j str)> {
         let mut values = Vec::with_capacity(schema.fields().len());
         for (field, label) in schema.fields().iter().zip(schema.labels()) {
             rest = rest.strip_prefix(if values.is_empty() { '{' } else { ',' })?;
@@ -43,13 +88,13 @@ impl Rules {
                 None => after_unusual_name(&field.name, rest)?,
             };
 
-            let (value, after) = self.read_in_order(&field.schema, rest)?;
+            let (value, after) = self.read_in_order(&field.schema, rest, cache)?;
             values.push(value);
             rest = after;
         }
 
         let rest = rest.strip_prefix('}')?;
-        Some((Struct::from_values(schema, values).into(), rest))
+        Some((Struct::from_values(schema, values), rest))
     }
 }
 
@@ -107,7 +152,9 @@ mod tests {
                 keeps_nulls: round % 2 == 0,
                 ..Rules::default()
             };
-            let Some((value, "")) = rules.read_in_order(&schema, &text) else {
+            let Some((value, "")) =
+                rules.read_in_order(&schema, &text, &mut SourceBlockCache::default())
+            else {
                 assert_ne!(text, payload);
                 continue;
             };

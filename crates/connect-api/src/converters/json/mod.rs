@@ -14,10 +14,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
+use self::in_order::SourceBlockCache;
 use self::node::{Node, Text};
 use self::write::Writer;
 use crate::config::{Config, ConfigDef, Importance, Setting, Width};
-use crate::data::{Schema, SchemaAndValue, SchemaCache};
+use crate::data::{Schema, SchemaAndValue, SchemaCache, Struct};
 use crate::transforms::checks::{null_replacement, one_of_any_case};
 use crate::{Converter, ConverterPlugin, Error};
 
@@ -42,6 +43,8 @@ pub(crate) struct JsonConverter {
     written: SchemaCache<Arc<[u8]>>,
     /// The length of the last record that was written. The next one is probably as long.
     last_length: AtomicUsize,
+    /// The last shared struct that was written.
+    last_shared: Mutex<Option<KnownStruct>>,
     read: Mutex<HashMap<String, Option<Schema>>>,
     /// The last envelope that was read, up to its payload.
     last_head: Mutex<Option<Head>>,
@@ -52,6 +55,13 @@ pub(crate) struct JsonConverter {
 struct Head {
     bytes: Vec<u8>,
     schema: Option<Schema>,
+    source: SourceBlockCache,
+}
+
+/// A shared struct and its JSON. All rows of a snapshot have the same `source` block, which is most of their payload.
+struct KnownStruct {
+    value: Struct,
+    text: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -80,15 +90,16 @@ impl JsonConverter {
     /// Decodes an envelope that starts like the previous one, without scanning its schema. `None` for anything else,
     /// and for a payload that [`Rules::read_in_order`] does not accept.
     fn decode_known(&self, bytes: &[u8]) -> Option<SchemaAndValue> {
-        let last_head = self.last_head.lock();
+        let mut last_head = self.last_head.lock();
         let Head {
             bytes: head,
             schema,
-        } = last_head.as_ref()?;
+            source,
+        } = last_head.as_mut()?;
         let schema = schema.as_ref()?;
         let payload = str::from_utf8(bytes.strip_prefix(&**head)?).ok()?;
 
-        let (value, rest) = self.rules.read_in_order(schema, payload)?;
+        let (value, rest) = self.rules.read_in_order(schema, payload, source)?;
         (rest == "}").then(|| SchemaAndValue {
             schema: Some(schema.clone()),
             value,
@@ -110,6 +121,7 @@ impl JsonConverter {
         *self.last_head.lock() = Some(Head {
             bytes: [SCHEMA_MEMBER, text.as_str().as_bytes(), PAYLOAD_MEMBER].concat(),
             schema: schema.clone(),
+            source: SourceBlockCache::default(),
         });
         Ok((schema, payload))
     }
@@ -118,6 +130,7 @@ impl JsonConverter {
         self.written.get(schema, || {
             let mut writer = Writer {
                 out: Vec::new(),
+                last_shared: &Mutex::default(),
                 rules: self.rules,
             };
             writer.schema(Some(schema), None)?;
@@ -190,6 +203,7 @@ impl ConverterPlugin for JsonConverter {
             fixed_schema,
             written: SchemaCache::new(cache_size),
             last_length: AtomicUsize::new(0),
+            last_shared: Mutex::default(),
             read: Mutex::default(),
             last_head: Mutex::default(),
             cache_size,
@@ -211,6 +225,7 @@ impl Converter for JsonConverter {
             + SPARE_BYTES;
         let mut writer = Writer {
             out: Vec::with_capacity(room),
+            last_shared: &self.last_shared,
             rules: self.rules,
         };
 
@@ -263,6 +278,36 @@ impl Converter for JsonConverter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repeated_source_block_changes_no_result() {
+        let converter = || JsonConverter {
+            has_envelope: true,
+            ..JsonConverter::default()
+        };
+        let block = Schema::structure()
+            .named("x.Source")
+            .field("lsn", Schema::int64());
+        let event = Schema::structure().field("source", block.clone());
+        let [first, second] =
+            [1_i64, 12].map(|lsn| Struct::from_values(&block, vec![lsn.into()]).into_shared());
+        let changed = first.clone().with("lsn", 3_i64).unwrap();
+
+        let used = converter();
+        for source in [&first, &second, &changed, &first]
+            .into_iter()
+            .flat_map(|source| [source; 100])
+        {
+            let data = SchemaAndValue {
+                schema: Some(event.clone()),
+                value: Struct::from_values(&event, vec![source.clone().into()]).into(),
+            };
+            let bytes = used.encode("", &data).unwrap();
+            assert_eq!(bytes, converter().encode("", &data).unwrap());
+            assert_eq!(used.decode("", bytes.as_deref()).unwrap(), data);
+        }
+        assert_eq!(first.get("lsn"), Some(&1_i64.into()));
+    }
 
     #[test]
     fn a_repeated_schema_changes_no_result() {

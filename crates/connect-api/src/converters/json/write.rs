@@ -3,19 +3,22 @@
 use std::fmt;
 use std::io::Write;
 
-use super::{Rules, tokens};
+use parking_lot::Mutex;
+
+use super::{KnownStruct, Rules, tokens};
 use crate::Error;
 use crate::data::java_text::class_name;
 use crate::data::{
     DATE, DECIMAL, Decimal, Map, Schema, Struct, TIME, TIMESTAMP, Type, Value, numbers,
 };
 
-pub(super) struct Writer {
+pub(super) struct Writer<'c> {
     pub(super) out: Vec<u8>,
     pub(super) rules: Rules,
+    pub(super) last_shared: &'c Mutex<Option<KnownStruct>>,
 }
 
-impl Writer {
+impl Writer<'_> {
     /// Writes a schema; `field` is its name in the struct that holds it.
     pub(super) fn schema(
         &mut self,
@@ -211,7 +214,26 @@ impl Writer {
         let schema = schema
             .filter(|schema| schema.describes(value))
             .ok_or_else(|| Error::data("Mismatching schema."))?;
+        if !value.is_shared() {
+            return self.fields(schema, value);
+        }
 
+        if let Some(known) = &*self.last_shared.lock()
+            && known.value.is_same(value)
+        {
+            self.out.extend_from_slice(&known.text);
+            return Ok(());
+        }
+        let start = self.out.len();
+        self.fields(schema, value)?;
+        *self.last_shared.lock() = Some(KnownStruct {
+            value: value.clone(),
+            text: self.out[start..].to_vec(),
+        });
+        Ok(())
+    }
+
+    fn fields(&mut self, schema: &Schema, value: &Struct) -> Result<(), Error> {
         // The first field writes the opening brace, so a struct without fields needs its own.
         if schema.fields().is_empty() {
             self.out.push(b'{');
