@@ -193,7 +193,10 @@ fn wrong_usage_is_exit_code_2_and_says_what_is_right() {
         ),
         (&["partition", "reassign", "--topic", "t"], "--to"),
         (&["partition", "elect-leader"], "<TOPIC[:PARTITIONS]>"),
-        (&["manual", "producer"], "did you mean client/producer?"),
+        (
+            &["manual", "producer"],
+            "did you mean producers or client/producer?",
+        ),
         (
             &["manual", "no-such-page"],
             "`klamm manual` lists the pages",

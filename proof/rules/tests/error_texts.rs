@@ -37,6 +37,10 @@ const READERS: &[(&str, &str)] = &[
         "the prefix of an SQL literal, which is no error",
     ),
     (
+        "crates/connectors/src/sql/copy/migration.rs",
+        "MySQL reports a foreign key that prevents a DROP TABLE with its general SQLSTATE",
+    ),
+    (
         "crates/connectors/src/sql/database.rs",
         "MySQL has one code for all overflows, and only its text quotes the upsert's guard",
     ),

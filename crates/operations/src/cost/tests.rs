@@ -105,7 +105,7 @@ fn the_relay_is_advised_with_what_the_measured_batches_need() {
 
     let small = relay_advice(2.5e6, 16_000.0);
     assert!(
-        small.contains("needs 102 batches in flight") && small.contains("set batch.size"),
+        small.contains("need 102 batches in flight") && small.contains("set batch.size"),
         "{small}"
     );
     let large = relay_advice(3e6, 1e6);

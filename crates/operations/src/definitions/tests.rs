@@ -387,7 +387,10 @@ fn a_schema_without_its_rules_is_not_the_wanted_one() {
     );
     assert_eq!(
         plan(&plain, &ruled, false),
-        ["! subject a: the registry has this schema without its rules"]
+        [
+            "! subject a: the registry has this schema without its rules (ruleSet), and registering it again would \
+             not add them"
+        ]
     );
     assert_eq!(
         [plan(&ruled, &ruled, false), plan(&ruled, &plain, false)],

@@ -406,7 +406,7 @@ mod tests {
             assert!(
                 after(hiding, &[hiding], "t", "id pan")
                     .unwrap_err()
-                    .contains("hidden column public.t.card")
+                    .contains("excluded column public.t.card")
             );
             assert!(
                 after(hiding, &[hiding], "u", "id card")
