@@ -562,7 +562,7 @@ class OfPostgres(Guards.OfSql):
         self.addCleanup(self.db.admin, "DROP PUBLICATION whole")
         self.start("whole")
         self.db.sql("BEGIN; DROP TABLE whole; CREATE TABLE whole (id int PRIMARY KEY); COMMIT")
-        self.worker.shows("whole", "public.whole: it was replaced")
+        self.worker.shows("whole", "public.whole: the table was replaced")
 
     def test_a_value_that_cannot_be_sent_halts_the_task_and_is_kept(self) -> None:
         self.db.sql("CREATE TABLE nan_b (id int PRIMARY KEY, v numeric(9,2))")

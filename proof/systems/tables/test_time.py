@@ -130,7 +130,7 @@ class Time(unittest.TestCase):
         self.node.create_table("t")
         self.has([1])
         self.node.send("t", row(2, a="x", b=2), row(3, a="y", b="z"))
-        self.assertIn("Its schema needs `a` string", self.node.failure("t"))
+        self.assertIn("the table's schema needs `a` string", self.node.failure("t"))
 
         # The first rebuild meets the second change.
         with self.assertRaisesRegex(OSError, "needs `b` string"):
