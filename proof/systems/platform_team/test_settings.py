@@ -197,7 +197,7 @@ class Listeners(Case):
         self.change(self.with_added("PLAINTEXT") | {"listener.name.new.max.connections": 1})
         with until(lambda: connect(self.added)) as first, connect(self.added) as second:
             second.sendall(API_VERSIONS)
-            self.node.wait_for("listener.name.new.max.connections is reached")
+            self.node.wait_for("listener.name.new.max.connections has been reached")
             first.sendall(API_VERSIONS)
             self.assertTrue(receive(first) and answers(self.broker))
             self.assertFalse(select.select([second], [], [], 0)[0])
