@@ -71,8 +71,8 @@ impl Origin<'_> {
 /// Builds the `source` blocks of one table. The rows of a snapshot share one, which a converter then writes only once.
 #[derive(Default)]
 pub(super) struct SourceBlocks {
-    /// The block of the last snapshot row, with its position, time and transaction.
-    of_snapshot: Option<((i64, i64, Option<i64>), Struct)>,
+    /// The block of the last snapshot row, and the time of its snapshot.
+    of_snapshot: Option<(i64, Struct)>,
 }
 
 impl SourceBlocks {
@@ -80,9 +80,9 @@ impl SourceBlocks {
         if origin.phase != Phase::Snapshot {
             return block(capture, name, origin);
         }
-        let place = (origin.lsn, origin.time_us, origin.transaction);
-        self.of_snapshot.take_if(|(known, _)| *known != place);
-        let shared = || (place, block(capture, name, origin).into_shared());
+        self.of_snapshot
+            .take_if(|(time_us, _)| *time_us != origin.time_us);
+        let shared = || (origin.time_us, block(capture, name, origin).into_shared());
         self.of_snapshot.get_or_insert_with(shared).1.clone()
     }
 }
