@@ -48,7 +48,7 @@ class Rules(Case):
         self.sh("klamm topic create shop.old")
         self.assertIn("shop covers 1 topic", self.sh("".join(blocks("guides/operate/topic-rules.md"))))
         self.assertIn(
-            "replication-factor must be at least 2: shop.old", " ".join(self.sh("klamm doctor", None).split())
+            "(replication-factor must be at least 2): shop.old", " ".join(self.sh("klamm doctor", None).split())
         )
         self.assertIn("at most 24, not 25", self.sh("klamm topic create shop.new --partitions 25", 1))
         self.assertIn("protects", self.sh("klamm topic delete shop.old --dry-run", 1))

@@ -55,7 +55,7 @@ INTENDED: list[Intended] = [
     Intended(
         r'postgres origins numbers value schema.row.c_numeric.parameters.\S+: Debezium "(131089|0)", Klamm ("0"|nothing) .*',
         "a numeric is described alike in snapshot and stream",
-        "The propagated length of `numeric`",
+        "The column length that `column.propagate.source.type` reports",
     ),
     Intended(
         r"(mysql|mariadb) edges edge_numbers value.row.c_float: Debezium \S+ Klamm \S+ \(r .*",
