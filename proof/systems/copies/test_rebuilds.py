@@ -208,7 +208,7 @@ class Dependents(SqlCopyCase):
         self.dev.start()
         self.copy.waits("t", "trigger")
         target.admin("DROP TRIGGER test.audited")
-        self.copy.waits("t", "grant it TRIGGER on `t`")
+        self.copy.waits("t", "grant the user TRIGGER on `t`")
         target.admin("GRANT TRIGGER ON test.t TO test")
         self.settles()
         self.assertEqual(target.sql("SHOW TABLES LIKE '_klamm_copy_%'"), "_klamm_copy_refused")
