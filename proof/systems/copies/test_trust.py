@@ -383,7 +383,7 @@ class Sources(SqlCopyCase):
             self.copy.waits(table, "USING INDEX")
             self.source.sql(f"DELETE FROM {table} WHERE false")
             reason = self.copy.tables()[table]["reason"]
-            self.source.sql(reason[reason.index("ALTER TABLE") :])
+            self.source.sql(reason[reason.index(": ALTER TABLE") + 2 :])
         self.settles()
 
         self.assertEqual(self.writes_for("codes", "UPDATE codes SET code = 'b'"), "dc")
