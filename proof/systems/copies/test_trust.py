@@ -1,15 +1,20 @@
 """A copy compares the tables in doubt, keeps its position in the target, and lets no table hold up another."""
 
+import os
 import re
 import time
 from pathlib import Path
+from unittest import mock
 
 from capture.test_maintenance import Superuser
+from copies.command import Copy
 from copies.readers import Sql, differences
 from copies.test_copy import CopyCase
 from harness.databases import MariaDbWithLog, MySql, Postgres18
-from harness.servers import Postgres
+from harness.mongo import ReplicaSet
+from harness.servers import PASSWORD, Postgres
 from harness.waiting import becomes, until
+from tables.lake import Dev
 
 EVENTS = """CREATE TABLE events (id int, day int, v int, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
     CREATE TABLE day1 PARTITION OF events FOR VALUES IN (1); CREATE TABLE day2 PARTITION OF events FOR VALUES IN (2);
@@ -172,6 +177,34 @@ class BackgroundVerification(SqlCopyCase):
 
         self.copy.run("verify", "--repair", "--yes")
         self.settles()
+
+    def test_a_document_that_was_edited_in_the_target_is_sent_again(self):
+        mongo, target = self.started(ReplicaSet(has_logins=True)), self.started(Postgres())
+        mongo.client.shop.things.insert_many([{"_id": 1, "n": 1}, {"_id": "one", "more": {"a": [2.5, "b"]}}])
+        url = mongo.url.replace("/?", "/shop?authSource=admin&")
+        self.copy.run("copy", "--from", url, "--to", target.url, self.OFTEN)
+        self.copy.becomes_current()
+        self.is_verified_again("things")
+
+        rows = target.sql("SELECT * FROM things ORDER BY id")
+        target.sql("UPDATE things SET document = '{}'")
+        becomes(lambda: target.sql("SELECT * FROM things ORDER BY id"), rows)
+        self.copy.becomes_current()
+
+    def test_a_password_from_a_config_provider_is_kept_and_serves_the_verification(self):
+        self.source, target = self.started(Postgres()), self.started(Postgres())
+        self.source.sql(self.ROWS)
+        self.dev.kill()
+        self.enterContext(mock.patch.dict(os.environ, SECRET=PASSWORD, REFERENCE="${env:SECRET}"))
+        self.dev = self.started(Dev())
+        self.copy = Copy(self.dev, "shop")
+
+        urls = ["--from", self.source.url, "--to", target.url.replace(f":{PASSWORD}@", "@")]
+        self.copy.run("copy", *urls, "--to-password-variable=REFERENCE")
+        self.copy.becomes_current()
+        self.copy.run("copy", *urls, "--replace", self.OFTEN)
+        self.copy.becomes_current()
+        self.is_verified_again("t")
 
     def test_a_repair_survives_renames_of_the_key(self):
         names = [f"k{number}" for number in range(6)]

@@ -24,7 +24,7 @@ use crate::{
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 const BACKGROUND_LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// What to compare, and how.
+/// The tables to compare with one target, and the options for that.
 pub struct TargetRequest {
     /// The connector that writes the target.
     pub role: Role,
@@ -69,7 +69,7 @@ pub enum ComparisonEvent {
     Waiting {
         /// The table, as `SCHEMA.TABLE`.
         table: String,
-        /// What the comparison waits for.
+        /// The reason why the target is still behind.
         reason: String,
     },
     /// These tables of the source are not part of the copy.

@@ -47,7 +47,7 @@ struct Retry {
     obstacle: Option<String>,
 }
 
-/// What the verification adds to a table's status.
+/// The note that a verification adds to a table's status.
 pub(super) enum VerificationNote {
     Repairing(String),
     Differs(String),
