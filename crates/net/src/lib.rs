@@ -33,8 +33,8 @@ pub use credential_cache::{CredentialCache, Password};
 pub use file_slice::{FileSlice, FileSource};
 pub use inbound::{FrameError, Inbound};
 pub use network::{
-    Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, fix_send_buffer,
-    limit_blocked_writes,
+    Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, bind_all_interfaces,
+    fix_send_buffer, limit_blocked_writes,
 };
 pub use outbound::Outbound;
 pub use resolver::resolve;

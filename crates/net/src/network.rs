@@ -2,7 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
@@ -30,6 +30,18 @@ pub trait Network: Send + Sync {
         address: SocketAddr,
         backlog: u32,
     ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
+
+    /// Opens a listening socket on all interfaces, for every IP version that the network has.
+    ///
+    /// # Errors
+    /// As for [`Network::listen`].
+    fn listen_on_all_interfaces(
+        &self,
+        port: u16,
+        backlog: u32,
+    ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        self.listen((Ipv4Addr::UNSPECIFIED, port).into(), backlog)
+    }
 
     /// Returns a host's addresses.
     ///
@@ -186,12 +198,18 @@ impl Network for TcpNetwork {
             } else {
                 TcpSocket::new_v6()?
             };
-            socket.set_reuseaddr(true)?;
-            // Accepted connections inherit this. As in Kafka, the kernel's settings decide when probes are sent.
-            socket.set_keepalive(true)?;
-            socket.bind(address)?;
-            Ok(Box::new(socket.listen(backlog)?) as Box<dyn Listener>)
+            Ok(Box::new(bind(socket, address, backlog)?) as Box<dyn Listener>)
         })
+    }
+
+    fn listen_on_all_interfaces(
+        &self,
+        port: u16,
+        backlog: u32,
+    ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        Box::pin(
+            async move { Ok(Box::new(bind_all_interfaces(port, backlog)?) as Box<dyn Listener>) },
+        )
     }
 
     fn resolve<'a>(
@@ -220,6 +238,40 @@ impl Network for TcpNetwork {
         let name = system.nodename().to_str().ok()?;
         (!name.is_empty() && name != UNNAMED).then(|| name.to_owned())
     }
+}
+
+/// Opens a socket that accepts IPv4 and IPv6 on all interfaces, or only IPv4 if IPv6 is unavailable.
+///
+/// # Errors
+/// Those of the IPv4 socket.
+///
+/// # Panics
+/// Outside a Tokio runtime.
+pub fn bind_all_interfaces(port: u16, backlog: u32) -> io::Result<TcpListener> {
+    let dual_stack = TcpSocket::new_v6().and_then(|socket| {
+        // The default depends on the operating system, and on `net.ipv6.bindv6only`.
+        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+        bind(socket, (Ipv6Addr::UNSPECIFIED, port).into(), backlog)
+    });
+
+    dual_stack.or_else(|error| {
+        let address = (Ipv4Addr::UNSPECIFIED, port).into();
+        let listener = bind(TcpSocket::new_v4()?, address, backlog)?;
+        if error.kind() == io::ErrorKind::AddrInUse {
+            tracing::warn!(
+                "port {port} accepts only IPv4 connections, because another socket already uses it for IPv6"
+            );
+        }
+        Ok(listener)
+    })
+}
+
+fn bind(socket: TcpSocket, address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
+    socket.set_reuseaddr(true)?;
+    // Accepted connections inherit this. As in Kafka, the kernel's settings decide when probes are sent.
+    socket.set_keepalive(true)?;
+    socket.bind(address)?;
+    socket.listen(backlog)
 }
 
 /// Returns the first connection that opens. Each address is tried when those before it have failed
@@ -264,7 +316,9 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
 impl Listener for TcpListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Accepted>> {
         Box::pin(async move {
-            let (socket, peer) = TcpListener::accept(self).await?;
+            let (socket, mut peer) = TcpListener::accept(self).await?;
+            // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`.
+            peer.set_ip(peer.ip().to_canonical());
             socket.set_nodelay(true)?;
             Ok(Accepted {
                 peer,

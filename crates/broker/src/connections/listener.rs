@@ -1,7 +1,7 @@
 //! Accepting connections and spreading them over the workers. Those of a controller listener go to the quorum thread.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -286,13 +286,17 @@ fn admit(
 pub(crate) async fn open(
     environment: &Environment,
     name: &str,
-    address: SocketAddr,
+    address: BindAddress,
     backlog: u32,
 ) -> Result<Box<dyn Listener>, ListenError> {
     let network = environment.network.clone();
     let (done, opened) = oneshot::channel();
     environment.spawn(TaskThread::Watch, move || async move {
-        _ = done.send(network.listen(address, backlog).await)
+        let opening = match address {
+            BindAddress::Single(address) => network.listen(address, backlog),
+            BindAddress::AllInterfaces { port } => network.listen_on_all_interfaces(port, backlog),
+        };
+        _ = done.send(opening.await);
     });
 
     let opened = opened
@@ -300,9 +304,30 @@ pub(crate) async fn open(
         .unwrap_or_else(|_| Err(io::Error::other(ExecutorStopped)));
     opened.map_err(|error| ListenError {
         name: name.to_owned(),
-        address,
+        address: address.reported(),
         error,
     })
+}
+
+/// Where a listener accepts connections.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum BindAddress {
+    Single(SocketAddr),
+    /// The listener has no host. As in Kafka, it accepts both IPv4 and IPv6.
+    AllInterfaces {
+        port: u16,
+    },
+}
+
+impl BindAddress {
+    /// Returns the address for logs, and for the services inside this node. All interfaces are `0.0.0.0`, because
+    /// IPv4 loopback works even on a machine that has IPv6 disabled.
+    pub(crate) fn reported(self) -> SocketAddr {
+        match self {
+            Self::Single(address) => address,
+            Self::AllInterfaces { port } => (Ipv4Addr::UNSPECIFIED, port).into(),
+        }
+    }
 }
 
 /// A listener cannot be opened.

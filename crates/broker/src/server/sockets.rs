@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::StartError;
 use crate::broker::Broker;
-use crate::connections::listener::{self, Entrance};
+use crate::connections::listener::{self, BindAddress, Entrance};
 use crate::environment::{Environment, TaskThread};
 use crate::security::Security;
 use crate::security::peer::ListenerRole;
@@ -115,12 +115,13 @@ async fn bind_address(
     name: &str,
     host: &str,
     port: u16,
-) -> Result<SocketAddr, StartError> {
+) -> Result<BindAddress, StartError> {
     let resolved = environment.network.resolve(host, port).await;
     let first = resolved.and_then(|found| {
         found
             .into_iter()
             .next()
+            .map(BindAddress::Single)
             .ok_or_else(|| io::ErrorKind::NotFound.into())
     });
     first.map_err(|source| StartError::Address {
@@ -138,13 +139,24 @@ impl Socket {
         listener: &Listener,
         role: ListenerRole,
     ) -> Result<Self, StartError> {
-        let host = listener.host.as_deref().unwrap_or("0.0.0.0");
-        let wanted = bind_address(environment, &listener.name, host, listener.port).await?;
+        let port = listener.port;
+        let wanted = match &listener.host {
+            Some(host) => bind_address(environment, &listener.name, host, port).await?,
+            None => BindAddress::AllInterfaces { port },
+        };
         let socket = listener::open(environment, &listener.name, wanted, backlog(config)).await?;
+
+        let bound = match (wanted, socket.local_addr()) {
+            (BindAddress::Single(_), Ok(local)) => BindAddress::Single(local),
+            (BindAddress::AllInterfaces { .. }, Ok(local)) => {
+                BindAddress::AllInterfaces { port: local.port() }
+            }
+            (_, Err(_)) => wanted,
+        };
         Ok(Self {
             name: listener.name.clone(),
             role,
-            address: socket.local_addr().unwrap_or(wanted),
+            address: bound.reported(),
             is_only: false,
             listener: socket,
         })

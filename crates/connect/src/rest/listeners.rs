@@ -1,6 +1,6 @@
 //! The sockets of `listeners` and `admin.listeners`, and the address that the worker advertises.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -16,6 +16,9 @@ use crate::herder::{Address, Herder};
 use crate::limits::HOUSEKEEPING_INTERVAL;
 use crate::rights::Logins;
 use crate::{Background, Context, Error, https};
+
+/// The number of connections that may wait to be accepted on a listener without a host.
+const BACKLOG: u32 = 1024;
 
 /// Bound sockets. Connections wait in their backlog until the worker has started.
 pub(crate) struct Listeners {
@@ -214,18 +217,21 @@ async fn bind_all(config: &Config, setting: &str) -> Result<Vec<Listener>, Error
         let (scheme, host, port) = parse(&url).ok_or_else(|| {
             Error::invalid_value(setting, &url, "write http://HOST:PORT or https://HOST:PORT")
         })?;
-        let interface = if host.is_empty() {
-            "0.0.0.0"
-        } else {
-            host.trim_matches(['[', ']'])
+        let socket = match host.trim_matches(['[', ']']) {
+            "" => klamm_net::bind_all_interfaces(port, BACKLOG),
+            interface => TcpListener::bind((interface, port)).await,
         };
-        let socket = TcpListener::bind((interface, port))
-            .await
-            .context(format!("Cannot listen on {url} ({setting})"))?;
+        let socket = socket.context(format!("Cannot listen on {url} ({setting})"))?;
+
+        let mut address = socket.local_addr()?;
+        if host.is_empty() {
+            // A URL with this address works even on a machine that has IPv6 disabled.
+            address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+        }
         listeners.push(Listener {
             scheme,
             host: host.to_owned(),
-            address: socket.local_addr()?,
+            address,
             socket,
         });
     }

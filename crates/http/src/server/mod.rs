@@ -53,7 +53,9 @@ pub fn serve(
         let mut places = Places::default();
         loop {
             match socket.accept().await {
-                Ok((stream, peer)) => {
+                Ok((stream, mut peer)) => {
+                    // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`.
+                    peer.set_ip(peer.ip().to_canonical());
                     // At the cap, this evicts an idle connection or waits for room.
                     let place = places.take().await;
                     tokio::spawn(port.clone().serve(stream, peer, place));
