@@ -60,6 +60,9 @@ pub(crate) struct View {
     /// The connections for reads that brokers forward to the controller. Without a quorum leader such a request
     /// blocks its connection until it times out, and all requests behind it fail with it.
     pub(crate) forwarded: Admin,
+    /// The connections for changes to metadata. Brokers forward these too, and a slow one must not make the quorum
+    /// look unresponsive.
+    pub(crate) changes: Admin,
     /// The list of all topics, and when it expires.
     topics: tokio::sync::Mutex<Option<(Topics, Instant)>>,
     latest: watch::Sender<Arc<Sample>>,
@@ -155,6 +158,7 @@ impl View {
             background: admin(),
             bulk: admin(),
             forwarded: admin(),
+            changes: admin(),
             topics: tokio::sync::Mutex::default(),
             latest: watch::Sender::default(),
             wanted: Notify::new(),

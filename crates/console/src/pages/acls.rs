@@ -13,6 +13,7 @@ use maud::{Markup, html};
 
 use super::done;
 use crate::address::Fields;
+use crate::cluster::View;
 use crate::problem::{Problem, Result, only};
 use crate::text;
 use crate::view::listing::Listing;
@@ -77,7 +78,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 }
 
 pub(super) async fn change(visit: &Visit) -> Result<String> {
-    let admin = &visit.cluster.admin;
+    let View { admin, changes, .. } = &*visit.cluster;
     if let Some(removed) = form::read_exact(&visit.fields, "remove") {
         let acl = read(|name| removed.get(name))?;
         visit.record("remove", sentence(&acl));
@@ -85,14 +86,14 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
         if let Some(reason) = acl_lockout(admin, &[acl], /* added */ &[]).await? {
             return Err(Problem::invalid(format!("Nothing was removed: {reason}.")));
         }
-        if only(admin.delete_acls(&[filter]).await?)?.is_empty() {
+        if only(changes.delete_acls(&[filter]).await?)?.is_empty() {
             return Err(Problem::missing("The cluster has no such ACL."));
         }
     } else {
         visit.fields.required("principal")?;
         let acl = read(|name| visit.fields.get(name).trim())?;
         visit.record("add", sentence(&acl));
-        only(admin.create_acls(&[acl]).await?)?;
+        only(changes.create_acls(&[acl]).await?)?;
     }
     Ok(done(&["acls"], "saved"))
 }

@@ -166,7 +166,7 @@ pub(super) async fn change_quota(visit: &Visit) -> Result<String> {
     );
     visit
         .cluster
-        .admin
+        .changes
         .alter_client_quotas(&entity, &[(quota, value)])
         .await?;
     Ok(done(&["quotas"], "saved"))

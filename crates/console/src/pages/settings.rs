@@ -83,7 +83,7 @@ pub(super) async fn change(visit: &Visit, topic: &str) -> Result<String> {
         ConfigResource::topic(topic),
         vec![AlterConfig { name, change }],
     )];
-    only(visit.cluster.admin.alter_configs(&changes, false).await?)?;
+    only(visit.cluster.changes.alter_configs(&changes, false).await?)?;
     Ok(done(&["topics", topic, "settings"], "saved"))
 }
 

@@ -134,7 +134,7 @@ pub(super) async fn add_partitions(visit: &Visit, name: &str) -> Result<String> 
     only(
         visit
             .cluster
-            .admin
+            .changes
             .create_partitions(&wanted, false)
             .await?,
     )?;
@@ -147,7 +147,7 @@ pub(super) async fn delete(visit: &Visit, name: &str) -> Result<String> {
             "Nothing was deleted. Type “{name}” to confirm."
         )));
     }
-    only(visit.cluster.admin.delete_topics([name]).await?)?;
+    only(visit.cluster.changes.delete_topics([name]).await?)?;
     Ok(done(&["topics"], "deleted"))
 }
 

@@ -140,7 +140,7 @@ pub(super) async fn create(visit: &Visit) -> Result<String> {
             .configs
             .insert(name.to_owned(), settings::without_unit(name, value));
     }
-    only(visit.cluster.admin.create_topics(&[topic], false).await?)?;
+    only(visit.cluster.changes.create_topics(&[topic], false).await?)?;
 
     let appears = async {
         while visit.cluster.topic(name).await.is_err() {

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 
 use super::done;
 use crate::address::Fields;
+use crate::cluster::View;
 use crate::problem::{Problem, Result};
 use crate::text;
 use crate::view::listing::Listing;
@@ -69,7 +70,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 }
 
 pub(super) async fn change(visit: &Visit) -> Result<String> {
-    let admin = &visit.cluster.admin;
+    let View { admin, changes, .. } = &*visit.cluster;
     let fields = &visit.fields;
     if let Some(deleted) = form::read_exact(fields, "delete") {
         let user = deleted.get("user");
@@ -79,7 +80,9 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
         if let Some(reason) = logins.dependence_on_user(user, &[mechanism]) {
             return Err(Problem::invalid(format!("Nothing was deleted: {reason}.")));
         }
-        admin.delete_user_scram_credential(user, mechanism).await?;
+        changes
+            .delete_user_scram_credential(user, mechanism)
+            .await?;
     } else {
         fields.required("password")?;
         let info = ScramCredentialInfo {
@@ -87,7 +90,7 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
             iterations: ITERATIONS,
         };
         visit.record("set-password", fields.get("user"));
-        admin
+        changes
             .set_user_scram_credential(fields.required("user")?, info, fields.get("password"))
             .await?;
     }

@@ -198,6 +198,27 @@ async fn pages_load_while_the_quorum_has_no_leader() {
 }
 
 #[tokio::test]
+async fn pages_load_while_a_change_waits_for_the_quorum() {
+    let settings = [("klamm.cut.off.detection.enable", "false")];
+    let mut cluster = Cluster::start_with(2, &settings).unwrap();
+    let visitor = Visitor::of(open_config(cluster.bootstrap_servers()));
+    visitor.post("/new-topic", &[("name", "t")]).await.is(303);
+    cluster.stop_node(2).unwrap();
+
+    // The pause lets the change reach the broker first.
+    let browse = async {
+        for _ in 0..10 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            visitor.get("/acls").await.is(200);
+        }
+    };
+    tokio::select! {
+        page = visitor.post("/new-topic", &[("name", "u")]) => panic!("the pages waited for {}", page.content()),
+        () = browse => {}
+    }
+}
+
+#[tokio::test]
 async fn health_knows_moves_and_min_insync_replicas() {
     let mut cluster = Cluster::start();
     let visitor = Visitor::of(open_config(cluster.bootstrap_servers()));
