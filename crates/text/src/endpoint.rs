@@ -148,11 +148,6 @@ impl HostCounts {
         counts.collect::<Option<_>>().map(Self)
     }
 
-    /// Returns the count for this host or address, written as in the setting.
-    pub fn get(&self, host: &str) -> Option<i32> {
-        self.0.get(host).copied()
-    }
-
     /// Returns all hosts and their counts, sorted by host.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i32)> {
         self.0.iter().map(|(host, count)| (host.as_str(), *count))
@@ -237,10 +232,7 @@ mod tests {
     fn host_counts() {
         let counts = HostCounts::parse(" a:1, ::1:2 ,").unwrap();
         assert_eq!(counts.iter().collect::<Vec<_>>(), [("::1", 2), ("a", 1)]);
-        assert_eq!(
-            (counts.get("a"), counts.get("b"), counts.is_empty()),
-            (Some(1), None, false)
-        );
+        assert!(!counts.is_empty());
         for text in ["a", "a:", "a:-1", ":1", "a:x"] {
             assert_eq!(HostCounts::parse(text), None, "{text}");
         }
