@@ -299,7 +299,16 @@ tests:
       - {series: 'kafka_server_raftmetrics_number_of_voters', values: 1x9 2x9 3x10 2x90}
     promql_expr_test:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
-      - {eval_time: 90m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="KlammTwoVoters"}', value: 1}]}
+      - {eval_time: 90m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="KlammTooFewVoters"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_raftmetrics_number_of_voters', values: 1x90}
+      - {series: 'kafka_controller_kafkacontroller_activebrokercount', values: 2x30 3x60}
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount', values: 0x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count by (alertname) (ALERTS{alertstate="firing"})', exp_samples: [{labels: '{alertname="KlammTooFewVoters"}', value: 1}]}
 
   - interval: 1m
     input_series:

@@ -35,13 +35,21 @@ groups:
           description: Run klamm doctor, which prints the commands that restore the vote.
 
       # Replacing a voter and growing from one to three pass through two voters for a short time.
-      - alert: KlammTwoVoters
-        expr: max by (job) (kafka_server_raftmetrics_number_of_voters) == 2
+      # A single voter is acceptable only in a cluster of one or two brokers.
+      - alert: KlammTooFewVoters
+        expr: >-
+          max by (job) (kafka_server_raftmetrics_number_of_voters) == 2
+          or (
+            max by (job) (kafka_server_raftmetrics_number_of_voters) == 1
+            and max by (job) (
+              kafka_controller_kafkacontroller_activebrokercount + kafka_controller_kafkacontroller_fencedbrokercount
+            ) >= 3
+          )
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The metadata quorum of {{ $labels.job }} has two voters, so it tolerates no failure"
-          description: Add a third voter with klamm quorum add-voter.
+          summary: "The metadata quorum of {{ $labels.job }} has too few voters to tolerate a failure"
+          description: Add controllers with klamm quorum add-voter until there are three voters.
 
       - alert: KlammOfflinePartitions
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0

@@ -119,6 +119,8 @@ pub struct Findings {
     pub replaced_voters: Vec<i32>,
     /// The number of voters; 0 if the quorum is unknown.
     pub voter_count: usize,
+    /// The number of registered brokers, including the fenced ones.
+    pub broker_count: usize,
     /// The reports of the serving brokers on themselves. Only [`check`] asks for them.
     pub conditions: BTreeMap<i32, Condition>,
     /// The number of offline log directories.
@@ -306,6 +308,7 @@ impl Findings {
         let fenced = brokers.iter().filter(|node| node.is_fenced);
         let mut findings = Self {
             fenced: fenced.map(|node| node.broker.id).collect(),
+            broker_count: brokers.len(),
             has_quorum_leader: true,
             ..Self::default()
         };
@@ -632,15 +635,24 @@ mod tests {
     }
 
     #[test]
-    fn two_voters_break_a_rule_that_holds_up_no_restart() {
-        for (count, expected) in [(1, None), (2, Some("voter-count")), (3, None)] {
+    fn too_few_voters_break_a_rule_that_holds_up_no_restart() {
+        let one = "the metadata quorum has only one voter, so it tolerates no failure";
+        let two = "the metadata quorum has only 2 voters, so it tolerates no failure";
+        for (brokers, voters, expected) in [
+            (1, 1, None),
+            (2, 1, None),
+            (3, 1, Some(one)),
+            (1, 2, Some(two)),
+            (3, 2, Some(two)),
+            (3, 3, None),
+        ] {
             let mut picture = picture(Vec::new());
-            picture.cluster.brokers.truncate(1);
-            picture.quorum.voters = (1..=count).map(|id| voter(id, 100, 50_000)).collect();
+            picture.cluster.brokers = vec![picture.cluster.brokers[0].clone(); brokers];
+            picture.quorum.voters = (1..=voters).map(|id| voter(id, 100, 50_000)).collect();
 
             let findings = picture.findings();
             let broken = findings.violations().pop();
-            assert_eq!(broken.map(|violation| violation.rule.check), expected);
+            assert_eq!(broken.map(|it| it.to_string()).as_deref(), expected);
             assert_eq!(findings.problems(), [] as [&str; 0]);
         }
     }

@@ -74,18 +74,28 @@ class Availability(Case):
             shutil.rmtree(self.folder / "node3-data")
             start(3, "--no-initial-controllers")
 
-    @provokes(KlammTwoVoters="voter-count")
+    @provokes(KlammTooFewVoters="voter-count")
     def test_a_voter_is_removed_and_not_replaced(self):
         self.dynamic_quorum()
         self.watch()
         with self.cause_of():
             self.sh("klamm quorum remove-voter 3 --yes")
 
-        problem = "two voters, so it tolerates no failure"
+        problem = "only 2 voters, so it tolerates no failure"
         self.assertIn(problem, self.sh("klamm cluster health 2>&1"))
         self.assertIn(problem, self.sh("klamm cluster health --strict", 1))
         self.sh("klamm quorum add-voter --config node3.properties")
         until(lambda: self.sh("klamm cluster health --strict 2>&1", None) == "healthy\n", what="three voters")
+
+    @provokes(KlammTooFewVoters="voter-count")
+    def test_three_brokers_are_left_with_one_voter(self):
+        self.dynamic_quorum()
+        self.watch()
+        with self.cause_of():
+            self.sh("klamm quorum remove-voter 3 --yes")
+            self.sh("klamm quorum remove-voter 2 --yes")
+
+        self.assertIn("only one voter, so it tolerates no failure", self.sh("klamm cluster health --strict", 1))
 
     @provokes(KlammSlowProduce=None)
     def test_a_follower_stalls_again_and_again(self):

@@ -16,6 +16,7 @@ use super::{
 use crate::Error;
 use crate::definitions::Settings;
 use crate::health::Picture;
+use crate::health::rules::has_too_few_voters;
 
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN: &str = "unclean.leader.election.enable";
@@ -259,8 +260,7 @@ pub(super) fn judge_brokers(
         );
     }
 
-    // No voters at all means that the quorum is unknown.
-    if voters == 2 || (voters == 1 && brokers >= 3) {
+    if has_too_few_voters(voters, brokers) {
         // A smaller cluster may have no machine for a third voter, so its exit code stays 0.
         let severity = if brokers >= 3 { Warning } else { Notice };
         findings.push(

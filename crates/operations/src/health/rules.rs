@@ -188,9 +188,18 @@ pub static RULES: &[Rule] = &[
         check: "voter-count",
         scope: Scope::Nodes,
         is_critical: false,
-        alert: "KlammTwoVoters",
-        wording: ["the metadata quorum has two voters, so it tolerates no failure"; 2],
-        count: |findings| usize::from(findings.voter_count == 2),
+        alert: "KlammTooFewVoters",
+        wording: [
+            "the metadata quorum has only one voter, so it tolerates no failure",
+            "the metadata quorum has only {} voters, so it tolerates no failure",
+        ],
+        count: |findings| {
+            if has_too_few_voters(findings.voter_count, findings.broker_count) {
+                findings.voter_count
+            } else {
+                0
+            }
+        },
     },
     Rule {
         check: "election-waits",
@@ -348,6 +357,11 @@ impl Findings {
             .filter(|node| is_broken(node))
             .count()
     }
+}
+
+/// A single voter is acceptable only in a cluster that is too small for three. No voters means an unknown quorum.
+pub(crate) fn has_too_few_voters(voters: usize, brokers: usize) -> bool {
+    voters == 2 || (voters == 1 && brokers >= 3)
 }
 
 pub(crate) fn is_near_connection_limit(node: &Condition) -> bool {

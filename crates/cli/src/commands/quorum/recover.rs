@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_broker::{CopySummary, Recovery};
-use klamm_config::load::{Options, load};
+use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_node::process;
 use klamm_operations::time::format_time;
 
@@ -68,8 +68,9 @@ impl Recover {
             data: self.data.clone(),
             listen: None,
         };
-        let node = load(&options).map_err(all_problems)?.node;
-        let plan = process::recover_quorum(&node, &self.from, /* execute */ false)?;
+        let config = load(&options).map_err(all_problems)?;
+        let node = &config.node;
+        let plan = process::recover_quorum(node, &self.from, /* execute */ false)?;
 
         let mut output = Output::stdout();
         output.bytes(copies(&plan).as_bytes())?;
@@ -86,14 +87,14 @@ impl Recover {
         self.consent.confirm(|| {
             "Metadata changes that are missing from the chosen copy of the metadata log will be lost.".to_owned()
         })?;
-        let done = process::recover_quorum(&node, &self.from, /* execute */ true)?;
+        let done = process::recover_quorum(node, &self.from, /* execute */ true)?;
         if let Some(kept) = &done.kept {
             output.line(format!(
                 "The previous files are kept in {}.",
                 kept.display()
             ))?;
         }
-        output.line(next_step(&done, node.node_id))?;
+        output.line(next_step(&done, &config))?;
         output.flush()
     }
 }
@@ -192,7 +193,8 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
     lines
 }
 
-fn next_step(done: &Recovery, node_id: i32) -> String {
+fn next_step(done: &Recovery, config: &LoadedConfig) -> String {
+    let node_id = config.node.node_id;
     if done.voters.len() > 1 {
         let majority = done.voters.len() / 2 + 1;
         format!(
@@ -202,6 +204,12 @@ fn next_step(done: &Recovery, node_id: i32) -> String {
         )
     } else if done.removed_voters.is_empty() {
         format!("Done. Start node {node_id}, and then all other nodes.")
+    } else if config.broker.controller_quorum_auto_join_enable {
+        format!(
+            "Done. Start node {node_id}, and then all other nodes. Controllers with \
+             controller.quorum.auto.join.enable=true become voters again automatically; check this with klamm quorum \
+             describe."
+        )
     } else {
         format!(
             "Done. Start node {node_id}, and then all other nodes. Add the other controllers as voters \
