@@ -1,6 +1,7 @@
 //! The machine that the figures are taken on: what it is, what its host withholds, and its page cache.
 
 use std::fs::{self, File};
+use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 use std::{fmt, io, thread};
@@ -12,6 +13,8 @@ use crate::failure::{Failure, Result};
 use crate::target::KAFKA_VERSION;
 
 const STAT: &str = "/proc/stat";
+/// More than the largest load writes to its three replicas.
+const PREFAULTED_BYTES: u64 = 2_500_000_000;
 
 /// The hardware and the kernel.
 pub(crate) struct Machine {
@@ -102,6 +105,21 @@ pub(crate) fn evict(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
     file.sync_data()?;
     Ok(rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?)
+}
+
+/// Allocates and frees page cache, so that the next pages that the kernel allocates are backed by real memory.
+///
+/// A virtual machine can return free pages to its host within seconds, and using such a page again costs ten times
+/// as much. A load's time would otherwise depend on how long ago the broker deleted the previous round's files.
+pub(crate) fn prefault_page_cache(folder: &Path, divisor: u32) -> io::Result<()> {
+    // Reading a sparse file fills the page cache without any disk I/O.
+    let file = tempfile::tempfile_in(folder)?;
+    file.set_len(PREFAULTED_BYTES / u64::from(divisor))?;
+    io::copy(
+        &mut BufReader::with_capacity(1 << 20, file),
+        &mut io::sink(),
+    )
+    .map(drop)
 }
 
 /// The first line of what a program says; empty if it cannot be run.

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
-use crate::machine::evict;
+use crate::machine::{evict, prefault_page_cache};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -37,6 +37,7 @@ impl Bare {
     pub(super) fn seconds(self, folder: &Path, divisor: u32) -> io::Result<f64> {
         let folder = tempfile::tempdir_in(folder)?;
         let pumps = self.prepare(folder.path(), divisor)?;
+        prefault_page_cache(folder.path(), divisor)?;
 
         let began = Instant::now();
         let mut threads = Vec::new();

@@ -6,7 +6,7 @@
 // certificate of an authority, the clients use TLS. round.rs reads these lines:
 //
 //	evict TOPIC   the topic's files must leave the page cache; a line of input says that they have
-//	begin         the preparation is over
+//	begin         the preparation is over; a line of input starts the measurement
 //	NUMBER        the result
 package main
 
@@ -355,7 +355,13 @@ func longestWait(work func()) float64 {
 
 // ---- Timing
 
-func begin() { fmt.Println("begin") }
+func begin() { ask("begin") }
+
+// ask prints a line, and waits for round.rs to confirm it.
+func ask(words ...any) {
+	fmt.Println(words...)
+	must(bufio.NewReader(os.Stdin).ReadString('\n'))
+}
 
 func timed(step func()) time.Duration {
 	began := time.Now()
@@ -481,10 +487,7 @@ func (t topic) fill(producer *kgo.Client, records, bytes int) {
 	check(producer.Flush(background))
 }
 
-func (t topic) evict() {
-	fmt.Println("evict", t.name)
-	must(bufio.NewReader(os.Stdin).ReadString('\n'))
-}
+func (t topic) evict() { ask("evict", t.name) }
 
 func (t topic) offsetsAt(timestamp int64) (found []kmsg.ListOffsetsResponseTopicPartition, err error) {
 	asked := kmsg.ListOffsetsRequestTopic{Topic: t.name}

@@ -12,6 +12,8 @@ pub(super) struct Load {
     pub(super) bare: Option<Bare>,
     /// Kafka cannot keep up with it on two cores, so its ratio says more about the machine than about the brokers.
     pub(super) overloads_kafka: bool,
+    /// It adds hundreds of megabytes to the page cache while it is measured.
+    pub(super) fills_page_cache: bool,
 }
 
 /// The clients of a load.
@@ -31,6 +33,7 @@ const fn load(name: &'static str, figures: &'static [&'static str]) -> Load {
         figures,
         bare: None,
         overloads_kafka: false,
+        fills_page_cache: false,
     }
 }
 
@@ -46,10 +49,18 @@ impl Load {
         }
     }
 
+    const fn filling_page_cache(self) -> Self {
+        Self {
+            fills_page_cache: true,
+            ..self
+        }
+    }
+
+    /// All baselines move large files.
     const fn beside(self, bare: Bare) -> Self {
         Self {
             bare: Some(bare),
-            ..self
+            ..self.filling_page_cache()
         }
     }
 }
@@ -79,11 +90,12 @@ pub(super) static SIXTEEN: [Load; 16] = [
     load("bulk", &["Write 600 MB to 12 partitions, s"]).beside(Bare::Replicate { mb: 600 }),
     load("bulk-one-partition", &["Write 300 MB to one partition, s"])
         .beside(Bare::Replicate { mb: 300 }),
-    load("bulk-zstd", &["Write 400 MB with zstd in the client, s"]),
+    load("bulk-zstd", &["Write 400 MB with zstd in the client, s"]).filling_page_cache(),
     load(
         "broker-compresses",
         &["Write 300 MB that the broker compresses, s"],
-    ),
+    )
+    .filling_page_cache(),
     load(
         "beside-broker-gzip",
         &["One record while the broker runs gzip, ms"],
@@ -111,7 +123,8 @@ static FURTHER: [Load; 5] = [
         "producer-performance",
         &["Kafka's ProducerPerformance, 300 MB, s"],
     )
-    .by(Driver::ProducerPerformance),
+    .by(Driver::ProducerPerformance)
+    .filling_page_cache(),
     load(
         "consumer-performance",
         &["Kafka's ConsumerPerformance, 300 MB, s"],

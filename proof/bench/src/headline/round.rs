@@ -14,7 +14,7 @@ use super::kafka_tools::Tools;
 use super::loads::{Driver, Load};
 use crate::failure::{Failure, Result};
 use crate::load::everyday::{Everyday, PARTITIONS};
-use crate::machine::evict;
+use crate::machine::{evict, prefault_page_cache};
 use crate::process::{compiler_seconds, cpu_seconds};
 use crate::target::Cluster;
 use crate::wire::{Topic, now_ms};
@@ -88,9 +88,10 @@ pub(super) fn prepare(load: &Load) -> Result<()> {
 pub(super) fn run(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
     let records = TOOL_RECORDS / size.divisor;
     let round = match load.driver {
-        Driver::FranzGo => franz_go(cluster, load.name, size),
+        Driver::FranzGo => franz_go(cluster, load, size),
         Driver::ProducerPerformance => with_topic(cluster, TOOL_PARTITIONS, |topic| {
             let tools = Tools::fetch()?;
+            prepare_memory(cluster, load, size)?;
             metered(cluster, || tools.produce(cluster, topic, records))
         }),
         Driver::ConsumerPerformance => with_topic(cluster, TOOL_PARTITIONS, |topic| {
@@ -105,6 +106,15 @@ pub(super) fn run(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
     thread::sleep(DELETION);
     rustix::fs::sync();
     Ok(round)
+}
+
+fn prepare_memory(cluster: &Cluster, load: &Load, size: Size) -> Result<()> {
+    if load.fills_page_cache {
+        let folder = cluster.nodes()[0].data();
+        let parent = folder.parent().expect("a node has a folder of its own");
+        prefault_page_cache(parent, size.divisor)?;
+    }
+    Ok(())
 }
 
 fn with_topic(
@@ -149,9 +159,9 @@ fn franz_go_command() -> Result<Command> {
 }
 
 /// Runs `clients.go`, whose head describes its lines. It has a time limit of its own.
-fn franz_go(cluster: &Cluster, name: &str, size: Size) -> Result<Round> {
+fn franz_go(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
     let mut command = franz_go_command()?;
-    command.arg(cluster.servers()).arg(name);
+    command.arg(cluster.servers()).arg(load.name);
     command.args([size.counted.as_secs().to_string(), size.divisor.to_string()]);
     command.args(cluster.authority());
     let mut clients = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
@@ -166,7 +176,9 @@ fn franz_go(cluster: &Cluster, name: &str, size: Size) -> Result<Round> {
             evict_topic(cluster, topic)?;
             input.write_all(b"\n")?;
         } else if line == "begin" {
+            prepare_memory(cluster, load, size)?;
             before = Usage::of(cluster)?;
+            input.write_all(b"\n")?;
         } else {
             let unreadable = |_| Failure::Other(format!("the clients printed {line:?}"));
             round = Some(Round {
