@@ -29,6 +29,13 @@ use crate::shard::driver::{Driver, Event};
 
 const GROUP: &str = "g";
 const SESSION_MS: i64 = 10_000;
+/// As in Kafka, a group resolves its regular expressions at most this often.
+const REGEX_INTERVAL_MS: i64 = 10_000;
+/// Members send one request per second while they settle, and a classic member needs two joins to revoke a partition.
+const REBALANCE_MS: i64 = 10_000;
+/// The waits can follow each other: a static member joins only when its predecessor's session has expired, its regular
+/// expression then waits to be resolved, and that starts another rebalance.
+const SETTLE_MS: i64 = SESSION_MS + REGEX_INTERVAL_MS + REBALANCE_MS;
 /// Instance ids of the members; the last two are both the same instance. Members from here on speak the
 /// classic protocol.
 const INSTANCES: [Option<&str>; 6] = [None, None, Some("i"), Some("i"), None, None];
@@ -302,6 +309,10 @@ impl World {
     }
 
     fn beat_classic(&mut self, index: usize, events: &mut Vec<Event>) {
+        // A member stops reading a deleted topic, and does not report its partitions when it joins.
+        let exists = |id: &Uuid| self.topics.iter().any(|(known, _)| known == id);
+        self.members[index].owned.retain(|id, _| exists(id));
+
         let member = self.members[index].clone();
         let context = self.driver.context(9, "classic");
         let step = if member.has_to_join || member.is_new {
@@ -547,7 +558,7 @@ impl World {
     fn settle(mut self) {
         self.run(Op::Release);
         self.driver.next_append_error = None;
-        for _ in 0..25 {
+        for _ in 0..SETTLE_MS / 1_000 {
             self.run(Op::FinishJobs);
             self.run(Op::Advance { ms: 1_000 });
             (0..INSTANCES.len()).for_each(|member| self.run(Op::Beat { member }));
