@@ -19,6 +19,17 @@ build_klamm() { [[ -n ${KLAMM_BINARY:-} ]] || build; }
 
 build_optimised() { [[ -n ${KLAMM_BINARY:-} ]] || build_release; }
 
+is_static() { [[ $(readelf --program-headers "$1") != *INTERP* ]]; }
+
+# For the parts that shift Klamm's clock. faketime preloads a library, so it silently has no effect on a static binary.
+fake_clock_needs() {
+  debian binutils faketime
+  if [[ -n ${KLAMM_BINARY:-} ]] && is_static "$KLAMM_BINARY"; then
+    echo 'this part cannot shift the clock of a static binary; unset KLAMM_BINARY, or use a dynamically linked one' >&2
+    return 1
+  fi
+}
+
 # build_application NAME: builds this example of Streams with optimisation, and sets `applications` to its folder.
 build_application() {
   applications=${KLAMM_STREAMS_EXAMPLES:-$release/examples}

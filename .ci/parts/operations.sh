@@ -15,7 +15,8 @@ operations/restore-migrate-drain() {
 
 # Restores of whole clusters and single topics after kills and failures of the store, and their speed and memory.
 operations/backup() {
-  debian curl faketime openssl procps time
+  fake_clock_needs
+  debian curl openssl procps time
   debian_for mvn:maven
   conda_for minio:minio-server
   system_python
@@ -40,7 +41,8 @@ operations/doctor-and-migration() {
 
 # Each alert is quiet, and then fires for its real cause in a real Prometheus. Needs root.
 operations/alerts() {
-  debian prometheus postgresql curl e2fsprogs faketime iproute2 openssl procps
+  fake_clock_needs
+  debian prometheus postgresql curl e2fsprogs iproute2 openssl procps
   conda_for minio:minio-server
   system_python
   build_klamm

@@ -13,7 +13,7 @@ release_artifacts() {
   [[ ! -e ${this_run:?}/artifacts ]] || return 0
   debian binutils rpm
   rm -rf "$artifacts"
-  if [[ -n ${KLAMM_BINARY:-} && $(readelf --program-headers "$KLAMM_BINARY") != *INTERP* ]]; then
+  if [[ -n ${KLAMM_BINARY:-} ]] && is_static "$KLAMM_BINARY"; then
     step deploy/release.py --binary "$KLAMM_BINARY" --out "$artifacts"
     touch "${this_run:?}/artifacts"
     return

@@ -15,7 +15,8 @@ queues/share-consumers() {
 
 # The scheduler through kills, wrong clocks, restores and mirrors, and back-off with other people's share consumers.
 queues/failures() {
-  debian faketime procps
+  fake_clock_needs
+  debian procps
   debian_for javac:default-jdk-headless mvn:maven
   conda_for go:go
   system_python

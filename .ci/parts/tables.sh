@@ -6,7 +6,7 @@ source .ci/builds.sh
 # The scripts fetch Iceberg's catalog, its sink and Spark themselves.
 table_needs() {
   capture_needs
-  debian curl faketime
+  debian curl
   debian_for javac:default-jdk-headless
   conda_for minio:minio-server
   build_optimised
@@ -23,6 +23,7 @@ tables/pyiceberg() {
 
 # Iceberg tables as pyiceberg, DuckDB and Spark read them, and PostgreSQL captured into one through kills.
 tables/readers-and-failures() {
+  fake_clock_needs
   table_needs
   step python3 -m harness tables
   step examples/postgres-to-lake/run.py
