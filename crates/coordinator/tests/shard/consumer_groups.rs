@@ -124,6 +124,9 @@ struct Member {
     has_to_sync: bool,
     /// A classic member that was told to join.
     has_to_join: bool,
+    /// The ids of `TOPICS` when a classic member sent its last request. The response names topics without ids, and a
+    /// topic may be recreated before it arrives.
+    topic_ids: Vec<Uuid>,
     /// The request that it waits for the answer of.
     waits_for: Option<u64>,
 }
@@ -310,10 +313,11 @@ impl World {
 
     fn beat_classic(&mut self, index: usize, events: &mut Vec<Event>) {
         // A member stops reading a deleted topic, and does not report its partitions when it joins.
-        let exists = |id: &Uuid| self.topics.iter().any(|(known, _)| known == id);
-        self.members[index].owned.retain(|id, _| exists(id));
+        let member = &mut self.members[index];
+        member.topic_ids = self.topics.iter().map(|(id, _)| *id).collect();
+        member.owned.retain(|id, _| member.topic_ids.contains(id));
 
-        let member = self.members[index].clone();
+        let member = member.clone();
         let context = self.driver.context(9, "classic");
         let step = if member.has_to_join || member.is_new {
             let request = JoinGroupRequest {
@@ -457,7 +461,7 @@ impl World {
                 }
             }
             Response::SyncGroup(response) if response.error_code == ErrorCode::NONE => {
-                self.members[index].owned = self.assignment(&response.assignment);
+                self.members[index].owned = self.assignment(index, &response.assignment);
                 self.members[index].has_to_sync = false;
             }
             Response::SyncGroup(response) => self.lose(index, response.error_code),
@@ -504,7 +508,7 @@ impl World {
         }
     }
 
-    fn assignment(&self, bytes: &[u8]) -> PartitionsByTopic {
+    fn assignment(&self, index: usize, bytes: &[u8]) -> PartitionsByTopic {
         let Some((_, fields)) = bytes.split_first_chunk::<2>() else {
             return PartitionsByTopic::new();
         };
@@ -515,7 +519,8 @@ impl World {
                 .iter()
                 .position(|name| *name == &*topic.topic)
                 .expect("a known topic");
-            (self.topics[known].0, topic.partitions.into_iter().collect())
+            let id = self.members[index].topic_ids[known];
+            (id, topic.partitions.into_iter().collect())
         });
         topics.collect()
     }
