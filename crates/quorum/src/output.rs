@@ -38,7 +38,7 @@ pub enum Output {
         end_offset: i64,
     },
     /// Send a request. Pass its response to the matching `handle_…_response`, or report its failure
-    /// by `on_request_failed`.
+    /// by `on_request_failed`, unless a [later request](crate::LatestRequests) has superseded it.
     Send {
         /// The node to send it to.
         to: i32,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klamm_protocol::ErrorCode;
 use klamm_quorum::message::{EpochInfo, NodeAddress, Request, VoteResponse};
-use klamm_quorum::{VoterEndpoint, VoterSet};
+use klamm_quorum::{LatestRequests, SentRequest, VoterEndpoint, VoterSet};
 use klamm_text::endpoint::HostPort;
 use tokio::sync::mpsc;
 
@@ -52,41 +52,6 @@ pub(super) struct Outbound {
     learned: BTreeMap<i32, HostPort>,
     answers: mpsc::UnboundedSender<PeerAnswer>,
     latest: LatestRequests,
-}
-
-/// The requests whose answers still count. The quorum awaits one answer from each node, and forgets its requests when
-/// its role changes. It would take a late answer to a Vote for that of the Fetch which it has sent since.
-#[derive(Default)]
-struct LatestRequests {
-    sent: u64,
-    by_node: BTreeMap<i32, u64>,
-    /// An answer to an older Fetch, also from another node, describes a log that may have changed since.
-    fetch: u64,
-}
-
-#[derive(Clone, Copy)]
-struct SentRequest {
-    number: u64,
-    is_fetch: bool,
-}
-
-impl LatestRequests {
-    fn add(&mut self, to: i32, is_fetch: bool) -> SentRequest {
-        self.sent += 1;
-        self.by_node.insert(to, self.sent);
-        if is_fetch {
-            self.fetch = self.sent;
-        }
-        SentRequest {
-            number: self.sent,
-            is_fetch,
-        }
-    }
-
-    fn contains(&self, to: i32, request: SentRequest) -> bool {
-        self.by_node.get(&to) == Some(&request.number)
-            && (!request.is_fetch || request.number == self.fetch)
-    }
 }
 
 /// The outcome of a request to another node.
@@ -337,21 +302,5 @@ impl Exchange<'_> {
         self.peers
             .call(host, *port, request, self.config.request_timeout)
             .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_latest_request_to_a_node_and_the_latest_fetch_count() {
-        let mut latest = LatestRequests::default();
-        let requests = [(1, false), (2, false), (3, true), (1, true)];
-        let sent = requests.map(|(to, is_fetch)| (to, latest.add(to, is_fetch)));
-        assert_eq!(
-            sent.map(|(to, request)| latest.contains(to, request)),
-            [false, true, false, true]
-        );
     }
 }

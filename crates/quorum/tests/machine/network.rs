@@ -9,8 +9,9 @@ use klamm_quorum::message::{
     Request, VoteResponse,
 };
 use klamm_quorum::{
-    ElectionState, KRaftVersionError, Leadership, LogState, Loss, LostEnd, Output, Quorum,
-    QuorumConfig, QuorumStart, ReplicaKey, VoterChangeError, VoterEndpoint, VoterNode, VoterSet,
+    ElectionState, KRaftVersionError, LatestRequests, Leadership, LogState, Loss, LostEnd, Output,
+    Quorum, QuorumConfig, QuorumStart, ReplicaKey, SentRequest, VoterChangeError, VoterEndpoint,
+    VoterNode, VoterSet,
 };
 
 pub(crate) fn voter(id: i32) -> VoterNode {
@@ -95,7 +96,10 @@ pub(crate) struct Network {
     /// The voters of the settings, or with `kraft_version` 1 of the formatting snapshot.
     first_voters: Vec<i32>,
     kraft_version: i16,
-    in_flight: Vec<(i64, i32, i32, Message)>,
+    /// When each message arrives, its sender and receiver, and the request that it is or responds to.
+    in_flight: Vec<(i64, i32, i32, SentRequest, Message)>,
+    /// By the node that has sent the requests.
+    latest: BTreeMap<i32, LatestRequests>,
     pub(crate) cut_off: Vec<i32>,
     /// One message in so many is lost; 0 for none.
     pub(crate) loss: u64,
@@ -124,6 +128,7 @@ impl Network {
             nodes: ids.iter().map(|&id| (id, None)).collect(),
             disks: ids.iter().map(|&id| (id, Disk::default())).collect(),
             in_flight: Vec::new(),
+            latest: BTreeMap::new(),
             cut_off: Vec::new(),
             loss: 0,
             random: seed,
@@ -347,8 +352,10 @@ impl Network {
             .into_iter()
             .partition(|(at_ms, ..)| *at_ms <= now_ms);
         self.in_flight = later;
-        for (_, from, to, message) in due {
-            self.receive(from, to, message);
+        for (_, from, to, sent, message) in due {
+            if matches!(message, Message::Request(_)) || self.latest[&to].contains(from, sent) {
+                self.receive(from, to, sent, message);
+            }
         }
     }
 
@@ -375,13 +382,13 @@ impl Network {
         }
     }
 
-    fn send(&mut self, from: i32, to: i32, message: Message) {
+    fn send(&mut self, from: i32, to: i32, sent: SentRequest, message: Message) {
         let lost = self.loss > 0 && self.draw(self.loss) == 0;
         let is_cut = self.cut_off.contains(&from) || self.cut_off.contains(&to);
         let delay_ms = 1 + self.draw(20) as i64;
         if !lost && !is_cut && self.is_up(to) {
             self.in_flight
-                .push((self.now_ms + delay_ms, from, to, message));
+                .push((self.now_ms + delay_ms, from, to, sent, message));
         } else if matches!(message, Message::Request(_)) {
             let failure = if is_cut || lost {
                 Message::Failed
@@ -389,14 +396,15 @@ impl Network {
                 Message::Gone
             };
             self.in_flight
-                .push((self.now_ms + delay_ms, to, from, failure));
+                .push((self.now_ms + delay_ms, to, from, sent, failure));
         }
     }
 
-    fn receive(&mut self, from: i32, to: i32, message: Message) {
+    fn receive(&mut self, from: i32, to: i32, sent: SentRequest, message: Message) {
         let now_ms = self.now_ms;
         if !self.is_up(to) && matches!(message, Message::Request(_)) {
-            self.in_flight.push((now_ms + 1, to, from, Message::Gone));
+            self.in_flight
+                .push((now_ms + 1, to, from, sent, Message::Gone));
         }
         let Some(node) = self.nodes.get_mut(&to).and_then(Option::as_mut) else {
             return;
@@ -452,7 +460,7 @@ impl Network {
         };
         self.carry_out(to, outputs, &fetched);
         if let Some(reply) = reply {
-            self.send(to, from, reply);
+            self.send(to, from, sent, reply);
         }
     }
 
@@ -515,7 +523,9 @@ impl Network {
             }
         }
         for (to, request) in to_send {
-            self.send(id, to, Message::Request(request));
+            let is_fetch = matches!(request, Request::Fetch(_));
+            let sent = self.latest.entry(id).or_default().add(to, is_fetch);
+            self.send(id, to, sent, Message::Request(request));
         }
         let node = self.nodes[&id].as_ref().expect("the node is up");
         node.quorum.check_invariants();
