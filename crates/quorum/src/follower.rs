@@ -59,6 +59,7 @@ impl Quorum {
             && follower.leader_id == request.leader_id
         {
             follower.fetch_deadline_ms = now_ms + backoff_ms;
+            follower.election_deadline_ms = follower.fetch_deadline_ms;
         }
 
         self.send_due(now_ms, &mut outputs);
@@ -219,8 +220,8 @@ impl Quorum {
         response: &Fetched,
         outputs: &mut Vec<Output>,
     ) {
+        self.restart_fetch_timeout(now_ms);
         if let Role::Follower(follower) = &mut self.role {
-            follower.fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms;
             follower.has_fetched = true;
             follower.is_loading_snapshot =
                 matches!(response.contents, FetchedContents::Snapshot(_));
@@ -323,8 +324,16 @@ impl Quorum {
 
     /// Reports that more bytes of the snapshot have arrived, which proves that the leader is alive.
     pub fn on_snapshot_progress(&mut self, now_ms: i64) {
+        self.restart_fetch_timeout(now_ms);
+    }
+
+    fn restart_fetch_timeout(&mut self, now_ms: i64) {
+        let Some(leader_id) = self.leader_id() else {
+            return;
+        };
+        let deadlines = self.follower_deadlines(now_ms, leader_id);
         if let Role::Follower(follower) = &mut self.role {
-            follower.fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms;
+            (follower.fetch_deadline_ms, follower.election_deadline_ms) = deadlines;
         }
     }
 

@@ -357,7 +357,7 @@ impl Quorum {
                 election_deadline_ms,
                 ..
             } => Some(*election_deadline_ms),
-            Role::Follower(follower) => self.may_stand().then_some(follower.fetch_deadline_ms),
+            Role::Follower(follower) => self.may_stand().then_some(follower.election_deadline_ms),
             // The only voter has nobody to hear from, or to announce its epoch to.
             Role::Leader(_) if self.is_only_voter() => None,
             Role::Leader(leader) => Some(
@@ -405,7 +405,7 @@ impl Quorum {
                 self.become_unattached(now_ms, epoch, /* leader_id */ None, &mut outputs);
             }
             Role::Follower(follower)
-                if now_ms >= follower.fetch_deadline_ms && self.may_stand() =>
+                if now_ms >= follower.election_deadline_ms && self.may_stand() =>
             {
                 self.become_prospective(now_ms, &mut outputs);
             }
@@ -449,7 +449,7 @@ impl Quorum {
             Role::Follower(follower) if follower.leader_id == id => {
                 // This voter now grants pre-votes, so that whichever voter stands first can win.
                 follower.has_fetched = false;
-                follower.fetch_deadline_ms = follower.fetch_deadline_ms.min(now_ms + wait_ms);
+                follower.election_deadline_ms = follower.election_deadline_ms.min(now_ms + wait_ms);
             }
             // Voters that refused because they still heard from the leader are asked again. By now
             // they may have noticed that it is gone.
@@ -624,6 +624,16 @@ impl Quorum {
         turn_ms / 2 + turn_ms * rank as i64
     }
 
+    /// Returns the fetch deadline and the election deadline of a follower that has just heard from
+    /// its leader. A leader answers its followers together, so their fetch timeouts expire together.
+    pub(crate) fn follower_deadlines(&self, now_ms: i64, leader_id: i32) -> (i64, i64) {
+        let fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms;
+        (
+            fetch_deadline_ms,
+            fetch_deadline_ms + self.turn_ms(leader_id),
+        )
+    }
+
     /// Returns the election timeout with random jitter, so that two voters seldom stand at once.
     pub(crate) fn election_timeout(&mut self) -> i64 {
         let timeout = self.config.election_timeout_ms;
@@ -656,7 +666,7 @@ impl Quorum {
                 election_deadline_ms,
                 ..
             } => Some(*election_deadline_ms),
-            Role::Follower(follower) => Some(follower.fetch_deadline_ms),
+            Role::Follower(follower) => Some(follower.election_deadline_ms),
             _ => None,
         };
 
@@ -695,10 +705,12 @@ impl Quorum {
         } else {
             None
         };
+        let (fetch_deadline_ms, election_deadline_ms) = self.follower_deadlines(now_ms, leader_id);
         let follower = Follower {
             leader_id,
             voted,
-            fetch_deadline_ms: now_ms + self.config.fetch_timeout_ms,
+            fetch_deadline_ms,
+            election_deadline_ms,
             has_fetched: false,
             is_loading_snapshot: false,
         };

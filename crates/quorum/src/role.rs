@@ -113,8 +113,10 @@ pub struct Follower {
     pub leader_id: i32,
     /// The candidate that it voted for.
     pub voted: Option<ReplicaKey>,
-    /// When a voter gives the leader up.
+    /// When a voter gives the leader up, and starts to grant pre-votes.
     pub fetch_deadline_ms: i64,
+    /// When a voter stands for election.
+    pub election_deadline_ms: i64,
     /// Whether it has fetched from this leader. While that is true, it refuses pre-votes.
     pub has_fetched: bool,
     /// Whether a snapshot is being loaded.

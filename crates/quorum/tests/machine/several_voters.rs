@@ -93,6 +93,27 @@ fn a_leader_that_is_cut_off_resigns_and_what_it_alone_had_is_truncated() {
     }
 }
 
+/// The followers last heard from the leader at nearly the same time, so their fetch timeouts expire together.
+#[test]
+fn a_silent_leader_is_replaced_without_a_split_vote() {
+    for ids in [&[1, 2, 3][..], &[1, 2, 3, 4, 5]] {
+        for seed in 0..30 {
+            let mut network = elected(ids, seed);
+            append_and_commit(&mut network, 1);
+            network.run(200);
+            let old = network.leader().unwrap();
+            let epoch = network.quorum(old).epoch();
+
+            network.cut_off = vec![old];
+            network.run_until(20_000, |network| {
+                network.leader().is_some_and(|leader| leader != old)
+            });
+            let new = network.leader().unwrap();
+            assert_eq!(network.quorum(new).epoch(), epoch + 1, "seed {seed}");
+        }
+    }
+}
+
 #[test]
 fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
     let mut network = elected(&[1, 2, 3], 3);
