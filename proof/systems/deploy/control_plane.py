@@ -58,7 +58,9 @@ class ControlPlane:
         until("the API server", lambda: self.call("GET", "/readyz")[0] == 200)
         alone = [f"--kubeconfig={self.config}", "--leader-elect=false", "--secure-port=0"]
         self.launch("kube-controller-manager", f"--controllers={CONTROLLERS}", *alone)
-        self.launch("kube-scheduler", *alone)
+        # On a busy machine, the scheduler can set a new pod aside as "not found". By default it retries that pod
+        # after five minutes, which is too late for Helm.
+        self.launch("kube-scheduler", "--pod-max-in-unschedulable-pods-duration=5s", *alone)
         self.add_machines()
         for kind in ["PodMonitor", "PrometheusRule"]:
             self.define(kind)
