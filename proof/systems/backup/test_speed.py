@@ -2,9 +2,7 @@
 
 It needs an optimised binary. BACKUP_MEGABYTES lists the sizes. The plain copy is `cp` with a flush of each file.
 A backup flushes its objects itself, and the restored files are flushed within the measured time.
-
-A virtual machine may return free memory to its host, and then pays for each page that it touches again. So each
-measured command begins right after a copy of the files was made and deleted, and all find the same pages.
+All three get their page cache from memory that was just in use; `page_supply` says why.
 """
 
 import os
@@ -15,6 +13,7 @@ import time
 
 from confluent_kafka import Producer
 
+from backup.page_supply import recently_used_pages
 from harness.nodes import Case
 
 RUNS = 5
@@ -25,10 +24,12 @@ MEMORY_MIB_MAX = 256
 class Speed(Case):
     def timed(self, script):
         """Returns the seconds and the peak memory in MiB."""
-        self.sh("mkdir warm; cp -r --reflink=never old1-data/t-* warm; sync warm/*/*; rm -r warm")
-        began = time.monotonic()
-        self.sh(f"/usr/bin/time -f %M -o peak bash -ec '{script}'")
-        return time.monotonic() - began, int((self.folder / "peak").read_text()) / 1024
+        size = sum(file.stat().st_size for file in self.folder.glob("old1-data/t-*/*.log"))
+        with recently_used_pages(size):
+            began = time.monotonic()
+            self.sh(f"/usr/bin/time -f %M -o peak bash -ec '{script}'")
+            seconds = time.monotonic() - began
+        return seconds, int((self.folder / "peak").read_text()) / 1024
 
     def stop(self):
         self.nodes[0].kill()
