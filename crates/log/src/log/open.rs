@@ -139,7 +139,7 @@ impl Log {
     /// verified, and indexes, producer state and leader epochs are made to agree with them.
     ///
     /// The log is cut at a bad batch that may be a torn write. One that was committed or flushed is damage: the
-    /// batches behind it stay, and the log is [suspect](Self::is_suspect). The high watermark starts at the log start.
+    /// batches behind it stay, and the log is [suspect](Self::damage). The high watermark starts at the log start.
     pub fn open(
         disk: Arc<dyn Disk>,
         files: Arc<OpenFiles>,

@@ -110,6 +110,10 @@ pub(crate) trait Tables: Send {
 
 impl Side {
     /// Opens the database that the settings of a `postgres-source`, a `mysql-source` or a `mongodb-source` name.
+    #[cfg_attr(
+        not(any(feature = "postgres", feature = "mysql", feature = "mongodb")),
+        expect(unused_variables)
+    )]
     pub fn source(settings: &Settings, login: &Login) -> Result<Self, Error> {
         let class = settings.get("connector.class").map_or("", String::as_str);
         let tables: Result<Box<dyn Tables>, Error> = match class {
