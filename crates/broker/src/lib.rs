@@ -41,7 +41,7 @@ pub use balancer_status::BalancerStatus;
 pub use connections::listener::ListenError;
 pub use controller::{DriverError, MetadataLogError};
 pub use dropped_lines::DroppedLines;
-pub use handlers::dispatch::has_refusal;
+pub use handlers::served::has_refusal;
 pub use limits::Bounds;
 pub use log_level::LogLevel;
 pub use metrics::{Sampling, Telemetry};

@@ -14,7 +14,7 @@ use klamm_protocol::messages::api_versions_response::{
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
 
 use crate::broker::Broker;
-use crate::handlers::dispatch;
+use crate::handlers::served;
 use crate::metrics::shortened;
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
@@ -46,7 +46,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
 /// Answers a version that is not served.
 pub(crate) fn handle_unknown_version(context: &RequestContext<'_>) -> HandlerResult {
-    let own = dispatch::advertised(context.peer.role, /* unstable */ false)
+    let own = served::advertised(context.peer.role, /* unstable */ false)
         .find(|served| served.api_key == ApiKey::ApiVersions.as_i16());
     context.respond(&ApiVersionsResponse {
         error_code: ErrorCode::UNSUPPORTED_VERSION,
@@ -106,7 +106,7 @@ fn answer(context: &RequestContext<'_>, shows_extensions: bool) -> ApiVersionsRe
     });
 
     ApiVersionsResponse {
-        api_keys: dispatch::advertised(context.peer.role, unstable)
+        api_keys: served::advertised(context.peer.role, unstable)
             .filter(|api| is_offered(context.broker, api.api_key))
             .filter(|api| {
                 shows_extensions || !ApiKey::from_i16(api.api_key).is_some_and(ApiKey::is_extension)

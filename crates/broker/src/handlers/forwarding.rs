@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::controller::ActiveController;
-use crate::handlers::dispatch;
+use crate::handlers::{dispatch, served};
 use crate::requests::{RequestContext, throttle_time};
 use crate::response::{Outcome, RequestError, Response};
 use crate::security::forwarded;
@@ -115,7 +115,7 @@ pub(crate) fn carry_out(
     Box::pin(async move {
         let (api, _) =
             header::decode_request(&mut Reader::new(&frame)).map_err(RequestError::Header)?;
-        if !dispatch::is_by_controller(api) {
+        if !served::is_by_controller(api) {
             return Err(RequestError::NotServed(api));
         }
         ForwardedRequest {

@@ -1,5 +1,5 @@
 //! One module for each API: reads the request, does what it asks for, answers. [`dispatch`] finds the
-//! handler of a frame.
+//! handler of a frame in the table of [`served`].
 
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
@@ -101,6 +101,7 @@ mod restore_offsets;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 mod scram_keys;
+pub(crate) mod served;
 pub(crate) mod share_acknowledge;
 mod share_acknowledgements;
 pub(crate) mod share_fetch;
