@@ -1,7 +1,6 @@
 //! The machine that the figures are taken on: what it is, what its host withholds, and its page cache.
 
 use std::fs::{self, File};
-use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 use std::{fmt, io, thread};
@@ -13,8 +12,6 @@ use crate::failure::{Failure, Result};
 use crate::target::KAFKA_VERSION;
 
 const STAT: &str = "/proc/stat";
-/// More than the largest load writes to its three replicas.
-const PREFAULTED_BYTES: u64 = 2_500_000_000;
 
 /// The hardware and the kernel.
 pub(crate) struct Machine {
@@ -26,21 +23,12 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn look() -> Self {
-        let info = |path: &str, key: &str| {
-            let text = fs::read_to_string(path).unwrap_or_default();
-            let line = text
-                .lines()
-                .find(|line| line.starts_with(key))
-                .map(str::to_owned);
-            line.and_then(|line| Some(line.split_once(':')?.1.trim().to_owned()))
-                .unwrap_or_default()
-        };
-        let memory = info("/proc/meminfo", "MemTotal");
-        let kib: u64 = memory.trim_end_matches(" kB").parse().unwrap_or(0);
+        let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+        let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
         Self {
             cores: thread::available_parallelism().map_or(1, usize::from),
-            processor: info("/proc/cpuinfo", "model name"),
-            memory_gib: kib >> 20,
+            processor: field(&cpuinfo, "model name").unwrap_or_default().to_owned(),
+            memory_gib: meminfo_bytes(&meminfo, "MemTotal").unwrap_or(0) >> 30,
             kernel: said("uname", &["-sr"]),
         }
     }
@@ -81,6 +69,19 @@ impl fmt::Display for Machine {
     }
 }
 
+/// Returns the value in the first `key: value` line of a file in `/proc`.
+fn field<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    let mut fields = text.lines().filter_map(|line| line.split_once(':'));
+    let (_, value) = fields.find(|(name, _)| name.trim() == key)?;
+    Some(value.trim())
+}
+
+/// Returns an amount from the text of `/proc/meminfo`.
+pub(crate) fn meminfo_bytes(meminfo: &str, key: &str) -> Option<u64> {
+    let kib: u64 = field(meminfo, key)?.strip_suffix(" kB")?.parse().ok()?;
+    Some(kib << 10)
+}
+
 /// Returns the time for which a virtual machine's cores wanted to run and its host did not let them, since its start.
 pub(crate) fn stolen_seconds() -> Result<f64> {
     let stat = fs::read_to_string(STAT).map_err(Failure::doing(STAT))?;
@@ -107,21 +108,6 @@ pub(crate) fn evict(path: &Path) -> io::Result<()> {
     Ok(rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?)
 }
 
-/// Allocates and frees page cache, so that the next pages that the kernel allocates are backed by real memory.
-///
-/// A virtual machine can return free pages to its host within seconds, and using such a page again costs ten times
-/// as much. A load's time would otherwise depend on how long ago the broker deleted the previous round's files.
-pub(crate) fn prefault_page_cache(folder: &Path, divisor: u32) -> io::Result<()> {
-    // Reading a sparse file fills the page cache without any disk I/O.
-    let file = tempfile::tempfile_in(folder)?;
-    file.set_len(PREFAULTED_BYTES / u64::from(divisor))?;
-    io::copy(
-        &mut BufReader::with_capacity(1 << 20, file),
-        &mut io::sink(),
-    )
-    .map(drop)
-}
-
 /// The first line of what a program says; empty if it cannot be run.
 pub(crate) fn said(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program)
@@ -138,6 +124,14 @@ pub(crate) fn said(program: &str, arguments: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_amount_of_memory_is_found_by_its_whole_name() {
+        let meminfo = "SwapCached:  1 kB\nCached:   2048 kB\nHugePages_Total:  0\n";
+        assert_eq!(meminfo_bytes(meminfo, "Cached"), Some(2 << 20));
+        assert_eq!(meminfo_bytes(meminfo, "Swap"), None);
+        assert_eq!(meminfo_bytes(meminfo, "HugePages_Total"), None);
+    }
 
     #[test]
     fn the_stolen_time_is_that_of_all_cores() {

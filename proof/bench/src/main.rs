@@ -20,6 +20,7 @@ mod growth;
 mod headline;
 mod load;
 mod machine;
+mod page_supply;
 mod process;
 mod results;
 mod rounds;

@@ -7,7 +7,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
-use crate::machine::{evict, prefault_page_cache};
+use crate::machine::evict;
+use crate::page_supply::PageSupply;
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -37,7 +38,7 @@ impl Bare {
     pub(super) fn seconds(self, folder: &Path, divisor: u32) -> io::Result<f64> {
         let folder = tempfile::tempdir_in(folder)?;
         let pumps = self.prepare(folder.path(), divisor)?;
-        prefault_page_cache(folder.path(), divisor)?;
+        let supply = PageSupply::start(divisor)?;
 
         let began = Instant::now();
         let mut threads = Vec::new();
@@ -47,7 +48,10 @@ impl Bare {
         for running in threads {
             running.join().expect("a pump does not panic")?;
         }
-        Ok(began.elapsed().as_secs_f64())
+        let seconds = began.elapsed().as_secs_f64();
+
+        supply.finish()?;
+        Ok(seconds)
     }
 
     fn prepare(self, folder: &Path, divisor: u32) -> io::Result<Vec<Pump>> {

@@ -14,7 +14,8 @@ use super::kafka_tools::Tools;
 use super::loads::{Driver, Load};
 use crate::failure::{Failure, Result};
 use crate::load::everyday::{Everyday, PARTITIONS};
-use crate::machine::{evict, prefault_page_cache};
+use crate::machine::evict;
+use crate::page_supply::PageSupply;
 use crate::process::{compiler_seconds, cpu_seconds};
 use crate::target::Cluster;
 use crate::wire::{Topic, now_ms};
@@ -91,8 +92,10 @@ pub(super) fn run(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
         Driver::FranzGo => franz_go(cluster, load, size),
         Driver::ProducerPerformance => with_topic(cluster, TOOL_PARTITIONS, |topic| {
             let tools = Tools::fetch()?;
-            prepare_memory(cluster, load, size)?;
-            metered(cluster, || tools.produce(cluster, topic, records))
+            let supply = page_supply(load, size)?;
+            let round = metered(cluster, || tools.produce(cluster, topic, records))?;
+            supply.map(PageSupply::finish).transpose()?;
+            Ok(round)
         }),
         Driver::ConsumerPerformance => with_topic(cluster, TOOL_PARTITIONS, |topic| {
             let tools = Tools::fetch()?;
@@ -108,13 +111,11 @@ pub(super) fn run(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
     Ok(round)
 }
 
-fn prepare_memory(cluster: &Cluster, load: &Load, size: Size) -> Result<()> {
-    if load.fills_page_cache {
-        let folder = cluster.nodes()[0].data();
-        let parent = folder.parent().expect("a node has a folder of its own");
-        prefault_page_cache(parent, size.divisor)?;
+fn page_supply(load: &Load, size: Size) -> Result<Option<PageSupply>> {
+    if !load.fills_page_cache {
+        return Ok(None);
     }
-    Ok(())
+    Ok(Some(PageSupply::start(size.divisor)?))
 }
 
 fn with_topic(
@@ -169,6 +170,7 @@ fn franz_go(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
     let output = BufReader::new(clients.stdout.take().expect("it is piped"));
 
     let mut before = Usage::of(cluster)?;
+    let mut supply = None;
     let mut round = None;
     for line in output.lines() {
         let line = line?;
@@ -176,7 +178,7 @@ fn franz_go(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
             evict_topic(cluster, topic)?;
             input.write_all(b"\n")?;
         } else if line == "begin" {
-            prepare_memory(cluster, load, size)?;
+            supply = page_supply(load, size)?;
             before = Usage::of(cluster)?;
             input.write_all(b"\n")?;
         } else {
@@ -187,6 +189,7 @@ fn franz_go(cluster: &Cluster, load: &Load, size: Size) -> Result<Round> {
             });
         }
     }
+    supply.map(PageSupply::finish).transpose()?;
 
     let status = clients.wait()?;
     round
