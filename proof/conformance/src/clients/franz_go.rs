@@ -34,6 +34,12 @@ const NODES: usize = 3;
 /// Between one SIGKILL and the next, and how long a node is down.
 const KILL_INTERVAL: Duration = Duration::from_secs(20);
 const DOWN_TIME: Duration = Duration::from_secs(2);
+/// A new coordinator restarts every session, as in Kafka, and the kills move it at least every 40 s. With the default
+/// of 45 s, a member whose last request was lost would keep its partitions forever.
+const SHORT_SESSIONS: [(&str, &str); 2] = [
+    ("group.consumer.session.timeout.ms", "30000"),
+    ("group.consumer.min.session.timeout.ms", "30000"),
+];
 
 fn kgo_tests(stage: &Stage<'_>) -> Verdict {
     let mut command = tests(stage, stage.bootstrap, 1)?;
@@ -44,7 +50,7 @@ fn kgo_tests(stage: &Stage<'_>) -> Verdict {
 /// franz-go 1.22 does not repeat an AlterShareGroupOffsets that gets `COORDINATOR_LOAD_IN_PROGRESS`. A test therefore
 /// fails if that request comes while the new cluster's coordinators load.
 fn kgo_tests_on_three(stage: &Stage<'_>) -> Verdict {
-    let (mut cluster, mut command) = three(stage)?;
+    let (mut cluster, mut command) = three(stage, &[])?;
     let output = stage.run_to_any_end(&mut command, "")?;
     judge(stage, &output)?;
     Ok(cluster.stop_all()?)
@@ -53,13 +59,14 @@ fn kgo_tests_on_three(stage: &Stage<'_>) -> Verdict {
 /// One node after the other is killed and started again while the tests run.
 ///
 /// franz-go 1.22 gives an OffsetFetch up if its coordinator refuses the connection. A test therefore fails with
-/// `unable to dial` if a kill comes right between a member's join and that request.
+/// `unable to dial` if a kill comes right between a member's join and that request. It also does not retry an
+/// AlterShareGroupOffsets that gets `NOT_COORDINATOR`, so `TestShareGroupOffsetsAdmin` fails if it meets a kill.
 fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
     if stage.software == Some(&Software::Kafka) {
         let reason = "a JVM that starts every 20 s leaves two cores no time for the tests";
         return Err(Fault::Skipped(reason.to_owned()));
     }
-    let (mut cluster, mut command) = three(stage)?;
+    let (mut cluster, mut command) = three(stage, &SHORT_SESSIONS)?;
     let (mut kills, mut last, mut down) = (0, Instant::now(), None);
     let output = stage.run_beside(&mut command, || {
         if let Some(node) = down.take_if(|_| last.elapsed() >= DOWN_TIME) {
@@ -80,14 +87,15 @@ fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
 }
 
 /// Three nodes that are broker and controller each, and the tests for them.
-fn three(stage: &Stage<'_>) -> Verdict<(Cluster, Command)> {
+fn three(stage: &Stage<'_>, extra_settings: &[(&str, &str)]) -> Verdict<(Cluster, Command)> {
     let software = stage.software()?;
     only_in_full(stage)?;
     let members = [(software, Roles::Combined); NODES];
-    let settings = [
+    let replication = [
         ("default.replication.factor", "3"),
         ("min.insync.replicas", "2"),
     ];
+    let settings = [&replication, extra_settings].concat();
     let mut cluster = stage.cluster(&members, Voters::Static, &settings)?;
     cluster.start_all()?;
     let command = tests(stage, &cluster.bootstrap(), NODES)?;
