@@ -206,21 +206,19 @@ impl Draft<'_> {
         match holder {
             None if is_joining => Ok(Arc::new(Member::new(Arc::clone(member_id)))),
             None => Err(Refusal::UnknownInstance(instance_id.into())),
-            Some(holder) if is_joining => {
-                // The holder must have released its instance id. A classic member cannot send `AWAY_EPOCH`, so it
-                // is replaced without that.
-                if !holder.is_classic() && holder.epoch != AWAY_EPOCH {
-                    return Err(Refusal::UnreleasedInstance(Arc::clone(&holder.id)));
-                }
+            // The holder must have released its instance id. A classic member cannot send `AWAY_EPOCH`, so it is
+            // replaced without that.
+            Some(holder) if is_joining && (holder.is_classic() || holder.epoch == AWAY_EPOCH) => {
                 Ok(self.replace_static_member(&holder, member_id))
             }
-            Some(holder) if holder.id != *member_id => {
-                Err(Refusal::FencedInstance(Arc::clone(&holder.id)))
-            }
-            Some(holder) => {
+            // The holder itself joins again if it was fenced, or if the response to its join was lost. Kafka 4.4
+            // answers `UNRELEASED_INSTANCE_ID` then, which is fatal for its clients.
+            Some(holder) if holder.id == *member_id => {
                 check_epoch(&holder, request.member_epoch, owned)?;
                 Ok(holder)
             }
+            Some(holder) if is_joining => Err(Refusal::UnreleasedInstance(Arc::clone(&holder.id))),
+            Some(holder) => Err(Refusal::FencedInstance(Arc::clone(&holder.id))),
         }
     }
 

@@ -70,14 +70,15 @@ impl Draft<'_> {
         match self.state.static_member(instance_id).cloned() {
             None if is_joining => Ok(new()),
             None => Err(Refusal::UnknownInstance(instance_id.into())),
-            Some(holder) if is_joining && holder.epoch != AWAY_EPOCH => {
-                Err(Refusal::UnreleasedInstance(Arc::clone(&holder.id)))
+            Some(holder) if is_joining && holder.epoch == AWAY_EPOCH => {
+                Ok(self.replace_member(&holder, caller.member_id))
             }
-            Some(holder) if is_joining => Ok(self.replace_member(&holder, caller.member_id)),
-            Some(holder) if *holder.id != *caller.member_id => {
-                Err(Refusal::FencedInstance(Arc::clone(&holder.id)))
+            // As in a consumer group, the holder itself may join again.
+            Some(holder) if *holder.id == *caller.member_id => {
+                check_epoch(&holder, caller.epoch, owned).map(|()| holder)
             }
-            Some(holder) => check_epoch(&holder, caller.epoch, owned).map(|()| holder),
+            Some(holder) if is_joining => Err(Refusal::UnreleasedInstance(Arc::clone(&holder.id))),
+            Some(holder) => Err(Refusal::FencedInstance(Arc::clone(&holder.id))),
         }
     }
 

@@ -648,6 +648,33 @@ fn a_classic_member_whose_session_has_ended_learns_that_it_lost_everything() {
 }
 
 #[test]
+fn a_static_member_joins_again_after_a_lost_response_or_a_fence() {
+    let (holder, duplicate) = (2, 3);
+    let mut world = World::new();
+    // The join is stored, but the coordinator moves before it answers.
+    world.run(Op::Hold);
+    world.run(Op::Beat { member: holder });
+    world.run(Op::Restart {
+        loses_uncommitted: false,
+    });
+    world.run(Op::Release);
+    assert_eq!(world.members[holder].epoch, 0);
+
+    world.run(Op::Beat { member: holder });
+    let joined = world.members[holder].clone();
+    assert!(joined.epoch > 0 && !joined.owned.is_empty(), "{joined:?}");
+
+    world.members[holder].epoch += 5;
+    world.run(Op::Beat { member: holder });
+    assert!(world.members[holder].owned.is_empty(), "it was fenced");
+    world.run(Op::Beat { member: holder });
+    assert_eq!(world.members[holder].owned, joined.owned);
+
+    world.run(Op::Beat { member: duplicate });
+    assert_eq!(world.members[duplicate].epoch, 0, "the instance is in use");
+}
+
+#[test]
 fn jobs_resolve_a_regular_expression_and_assign_its_topics() {
     let mut world = World::with_inline_work_max(0);
     world.run(Op::Resubscribe {

@@ -501,6 +501,34 @@ fn a_task_whose_answer_was_lost_is_told_again() {
 }
 
 #[test]
+fn a_static_member_joins_again_after_a_lost_response_or_a_fence() {
+    let holder = 2;
+    let mut world = World::new();
+    // The join is stored, but the coordinator moves before it answers.
+    world.run(Op::Hold);
+    world.run(Op::Beat { member: holder });
+    world.run(Op::Restart {
+        loses_uncommitted: false,
+    });
+    world.run(Op::Release);
+    assert_eq!(world.members[holder].epoch, 0);
+
+    world.beat_for(3, &[holder]);
+    let joined = world.members[holder].clone();
+    assert!(!joined.active.is_empty(), "{joined:?}");
+
+    world.members[holder].epoch += 5;
+    world.run(Op::Beat { member: holder });
+    assert!(world.members[holder].active.is_empty(), "it was fenced");
+    world.run(Op::Beat { member: holder });
+    assert_eq!(world.members[holder].active, joined.active);
+
+    world.run(Op::Crash { member: holder });
+    world.run(Op::Beat { member: holder });
+    assert_eq!(world.members[holder].epoch, 0, "the instance is in use");
+}
+
+#[test]
 fn an_empty_group_survives_a_classic_join_that_cannot_be_written() {
     let mut world = World::new();
     world.run(Op::Beat { member: 0 });
