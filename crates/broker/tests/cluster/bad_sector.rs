@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use klamm_harness::in_process::Resource;
 use klamm_harness::waiting::until;
-use klamm_protocol::ErrorCode;
 
 use crate::cluster::replicated::{ALL, ReplicatedTopic};
 
@@ -13,10 +11,6 @@ const RECORDS: usize = 120;
 #[test]
 fn an_unreadable_block_of_the_leader_is_fetched_again() {
     let mut replicated = ReplicatedTopic::with(&["log.segment.bytes=1048576"], "2");
-    let cluster = &replicated.cluster;
-    let kept = cluster.set(1, Resource::Topic("t"), "retention.ms", Some("-1"));
-    assert_eq!(kept, ErrorCode::NONE);
-
     let values: Vec<String> = (0..RECORDS)
         .map(|number| format!("{number:.<20000}"))
         .collect();

@@ -59,7 +59,6 @@ fn new_records_follow_the_offsets_that_all_replicas_have_lost() {
         "transaction.state.log.num.partitions=1",
         "transaction.state.log.replication.factor=3",
         "replica.high.watermark.checkpoint.interval.ms=100",
-        "log.retention.ms=-1",
     ];
     let mut replicated = ReplicatedTopic::with(&settings, "2");
     replicated.produce_until_acknowledged(1, "kept");

@@ -13,11 +13,7 @@ use serde_json::Value;
 /// Node 1 is the controller, so that restarting a broker does not affect the quorum.
 const ROLES: &[Role] = &[Role::Both, Role::Broker];
 
-const SETTINGS: &[&str] = &[
-    "log.segment.bytes=1048576",
-    "log.retention.ms=-1",
-    "klamm.disk.free.bytes.min=0",
-];
+const SETTINGS: &[&str] = &["log.segment.bytes=1048576", "klamm.disk.free.bytes.min=0"];
 /// Two such values do not fit into one segment.
 const VALUE_BYTES: usize = 600_000;
 

@@ -74,7 +74,6 @@ fn every_replica_hides_a_transaction_until_the_next_coordinator_aborts_it() {
     let settings = [
         "transaction.state.log.num.partitions=1",
         "transaction.state.log.replication.factor=3",
-        "log.retention.ms=-1",
     ];
     let mut cluster = ReplicatedTopic::with(&settings, "2").cluster;
     let find = FindCoordinatorRequest {

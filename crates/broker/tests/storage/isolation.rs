@@ -245,7 +245,7 @@ fn the_first_marker_after_a_start_holds_no_producer() {
 /// Returns two nodes. The first leads `t` and `live`. The second follows `t`, and has not appended since its start.
 fn with_restarted_follower() -> Cluster {
     let roles = [Role::Both, Role::Broker];
-    let mut cluster = Cluster::started_with(&roles, &["log.retention.ms=-1"]);
+    let mut cluster = Cluster::started(&roles);
     let topics = [
         requests::topic_on("t", 1, &[1, 2]),
         requests::topic_on("live", 1, &[1]),

@@ -87,6 +87,8 @@ impl Cluster {
             &format!("broker.rack=rack{id}"),
             "controller.listener.names=CONTROLLER",
             "log.dirs=/data",
+            // Many tests date their records in 1970. A slow run would lose them to the first retention check.
+            "log.retention.ms=-1",
             "offsets.topic.num.partitions=3",
             "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
         ];
