@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use klamm_harness::process::{Cluster, Roles, Voters};
 
+use super::franz_go_limits::interrupted_tests;
 use crate::nodes::Software;
 use crate::program::Output;
 use crate::stage::{Check, Needs, Stage};
@@ -34,6 +35,8 @@ const NODES: usize = 3;
 /// Between one SIGKILL and the next, and how long a node is down.
 const KILL_INTERVAL: Duration = Duration::from_secs(20);
 const DOWN_TIME: Duration = Duration::from_secs(2);
+/// How often interrupted tests run again.
+const REPEATS_MAX: usize = 2;
 /// A new coordinator restarts every session, as in Kafka, and the kills move it at least every 40 s. With the default
 /// of 45 s, a member whose last request was lost would keep its partitions forever.
 const SHORT_SESSIONS: [(&str, &str); 2] = [
@@ -44,7 +47,7 @@ const SHORT_SESSIONS: [(&str, &str); 2] = [
 fn kgo_tests(stage: &Stage<'_>) -> Verdict {
     let mut command = tests(stage, stage.bootstrap, 1)?;
     let output = stage.run_to_any_end(&mut command, "")?;
-    judge(stage, &output)
+    judge(stage, &[], &output)
 }
 
 /// franz-go 1.22 does not repeat an AlterShareGroupOffsets that gets `COORDINATOR_LOAD_IN_PROGRESS`. A test therefore
@@ -52,23 +55,23 @@ fn kgo_tests(stage: &Stage<'_>) -> Verdict {
 fn kgo_tests_on_three(stage: &Stage<'_>) -> Verdict {
     let (mut cluster, mut command) = three(stage, &[])?;
     let output = stage.run_to_any_end(&mut command, "")?;
-    judge(stage, &output)?;
+    judge(stage, &[], &output)?;
     Ok(cluster.stop_all()?)
 }
 
 /// One node after the other is killed and started again while the tests run.
 ///
-/// franz-go 1.22 gives an OffsetFetch up if its coordinator refuses the connection. A test therefore fails with
-/// `unable to dial` if a kill comes right between a member's join and that request. It also does not retry an
-/// AlterShareGroupOffsets that gets `NOT_COORDINATOR`, so `TestShareGroupOffsetsAdmin` fails if it meets a kill.
+/// Every test must pass. One that a [limit of the client](super::franz_go_limits) has interrupted runs again, while the
+/// kills go on.
 fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
     if stage.software == Some(&Software::Kafka) {
         let reason = "a JVM that starts every 20 s leaves two cores no time for the tests";
         return Err(Fault::Skipped(reason.to_owned()));
     }
     let (mut cluster, mut command) = three(stage, &SHORT_SESSIONS)?;
+    let bootstrap = cluster.bootstrap();
     let (mut kills, mut last, mut down) = (0, Instant::now(), None);
-    let output = stage.run_beside(&mut command, || {
+    let mut kill_in_turn = || -> Verdict {
         if let Some(node) = down.take_if(|_| last.elapsed() >= DOWN_TIME) {
             return Ok(cluster.node_mut(node).start()?);
         }
@@ -78,8 +81,25 @@ fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
         let node = kills % NODES + 1;
         (kills, last, down) = (kills + 1, Instant::now(), Some(node));
         Ok(cluster.node_mut(node).kill()?)
-    })?;
-    judge(stage, &output)?;
+    };
+
+    let mut earlier = Vec::new();
+    let mut output = stage.run_beside(&mut command, &mut kill_in_turn)?;
+    while earlier.len() < REPEATS_MAX {
+        let interrupted = interrupted_tests(&output.stdout, &output.stderr);
+        if interrupted.is_empty() {
+            break;
+        }
+        let names = Vec::from_iter(interrupted).join("|");
+        stage.report(format!("a limit of the client interrupted {names}"))?;
+
+        let mut command = tests(stage, &bootstrap, NODES)?;
+        command.arg(format!("-test.run=^({names})$"));
+        let repeated = stage.run_beside(&mut command, &mut kill_in_turn)?;
+        earlier.push(std::mem::replace(&mut output, repeated));
+    }
+
+    judge(stage, &earlier, &output)?;
     stage.report(format!(
         "{kills} times a node was killed meanwhile, each down for {} s",
         DOWN_TIME.as_secs()
@@ -126,17 +146,14 @@ fn tests(stage: &Stage<'_>, bootstrap: &str, replicas: usize) -> Verdict<Command
     Ok(command)
 }
 
-fn judge(stage: &Stage<'_>, output: &Output) -> Verdict {
-    let names = |word: &str| -> Vec<String> {
-        let lines = output
-            .stdout
-            .lines()
-            .filter_map(|line| line.strip_prefix(word));
-        lines
-            .filter_map(|rest| rest.split_whitespace().next().map(str::to_owned))
-            .collect()
+/// `output` is from the last run, which has repeated the tests that failed in the `earlier` ones.
+fn judge(stage: &Stage<'_>, earlier: &[Output], output: &Output) -> Verdict {
+    let in_all_runs = |prefix| -> Vec<&str> {
+        let runs = earlier.iter().chain([output]);
+        runs.flat_map(|run| test_names(run, prefix)).collect()
     };
-    let [passed, failed, skipped] = ["--- PASS: ", "--- FAIL: ", "--- SKIP: "].map(names);
+    let [passed, skipped] = ["--- PASS: ", "--- SKIP: "].map(in_all_runs);
+    let failed = test_names(output, "--- FAIL: ");
     stage.note(format!("skipped: {skipped:?}"))?;
     expect(failed.is_empty(), "no test to fail", || {
         format!("{} fail: {}", failed.len(), failed.join(" "))
@@ -151,4 +168,12 @@ fn judge(stage: &Stage<'_>, output: &Output) -> Verdict {
         passed.len(),
         skipped.len()
     ))
+}
+
+/// The top-level tests whose result begins with this prefix.
+fn test_names<'a>(output: &'a Output, prefix: &str) -> Vec<&'a str> {
+    let lines = output.stdout.lines();
+    lines
+        .filter_map(|line| line.strip_prefix(prefix)?.split_whitespace().next())
+        .collect()
 }

@@ -7,6 +7,7 @@ mod coordinators;
 mod engines;
 mod folders;
 mod franz_go;
+mod franz_go_limits;
 mod hostile;
 mod kafka_tools;
 mod kcat;
