@@ -94,7 +94,7 @@ impl ConnectionCount {
             let freed = self.freed.notified();
             let taken = self
                 .limited
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, take);
             let Err(open) = taken else { return };
 
             if !is_told {

@@ -167,6 +167,6 @@ mod tests {
         let text = "\u{1b}>\u{202e}";
         let page = maud::html! { input value=(text); textarea { (text) } (text) };
         let expected = "<input value=\"\u{1b}&gt;\u{202e}\"><textarea>\u{1b}&gt;\u{202e}</textarea>\\u{1b}&gt;\\u{202e}";
-        assert_eq!(without_controls(&page.0), expected);
+        assert_eq!(without_controls(&page.into_string()), expected);
     }
 }

@@ -113,7 +113,11 @@ mod tests {
     #[test]
     fn a_proxy_keeps_its_credentials_and_is_not_used_for_loopback() {
         let proxy = "http://ann:a%3A%40%2541@proxy.test:3128/";
-        let proxies = Matcher::builder().all(proxy).no("direct.test").build();
+        let proxies = Matcher::builder()
+            .all(proxy)
+            .no("direct.test")
+            .build_strict()
+            .unwrap();
         for (target, expected) in [
             ("http://store.test", Some(proxy)),
             ("https://store.test:9000", Some(proxy)),

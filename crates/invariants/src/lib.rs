@@ -86,7 +86,7 @@ impl Checker {
 
     fn is_due(&self) -> bool {
         self.steps_to_skip
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |steps| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |steps| {
                 steps.checked_sub(1)
             })
             .is_err()

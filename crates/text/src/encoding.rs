@@ -95,8 +95,10 @@ impl<R: Read> TextReader<R> {
 
         let mut units: Vec<u16> = self
             .rest
-            .chunks_exact(2)
-            .map(|pair| unit([pair[0], pair[1]]))
+            .as_chunks()
+            .0
+            .iter()
+            .map(|pair| unit(*pair))
             .collect();
         // The second half of a surrogate pair may be in the next piece.
         units.pop_if(|last| (0xd800..0xdc00).contains(last));

@@ -53,6 +53,25 @@ fn shorten(line: &str) -> String {
     short
 }
 
+/// Returns one spelling for lines that mean the same, and that versions of rustdoc write differently.
+pub(crate) fn normalise(line: &str) -> String {
+    let line = line.replace("Sync + Send", "Send + Sync");
+    match owner_of_derived_method(&line) {
+        Some(owner) => line.replace("Self", owner),
+        None => line,
+    }
+}
+
+/// Returns `T<K>` for `pub fn klamm_x::a::T<K>::clone(..)`. A derive may write this type as `Self` or by its name.
+fn owner_of_derived_method(line: &str) -> Option<&str> {
+    let (path, _) = line.strip_prefix("pub fn ")?.split_once('(')?;
+    let (owner, method) = path.rsplit_once("::")?;
+    if !["clone", "cmp", "default", "eq", "partial_cmp"].contains(&method) {
+        return None;
+    }
+    owner.rsplit("::").next()
+}
+
 pub(crate) fn is_in_name(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
@@ -60,6 +79,17 @@ pub(crate) fn is_in_name(c: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn self_in_a_derived_method_equals_its_own_type_and_no_other() {
+        let eq = |other| {
+            normalise(&format!(
+                "pub fn klamm_x::T<K>::eq(&self, &{other}) -> bool"
+            ))
+        };
+        assert_eq!(eq("Self"), eq("T<K>"));
+        assert_ne!(eq("Self"), eq("U<K>"));
+    }
 
     #[test]
     fn only_the_path_of_the_item_is_kept() {

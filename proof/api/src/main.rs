@@ -53,9 +53,10 @@ fn main() -> Result<ExitCode> {
         let released =
             fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         let today = describe(docs, library, inner)?;
+        let normalised: BTreeSet<_> = today.iter().map(|line| items::normalise(line)).collect();
         let broken: Vec<&str> = released
             .lines()
-            .filter(|line| !today.contains(*line))
+            .filter(|line| !normalised.contains(&items::normalise(line)))
             .collect();
         broken
             .iter()

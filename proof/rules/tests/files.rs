@@ -25,7 +25,13 @@ fn no_file_has_unsafe_code() {
     let mut broken = Vec::new();
     for member in &members() {
         let manifest = fs::read_to_string(member.folder.join("Cargo.toml")).unwrap();
-        if !manifest.contains("[lints]\nworkspace = true") {
+        // Cargo cannot add to the workspace's lints, and the two crates that only name features must allow one.
+        let lints = if member.name.ends_with("features") {
+            "[lints.rust]\nunsafe_code = \"forbid\""
+        } else {
+            "[lints]\nworkspace = true"
+        };
+        if !manifest.contains(lints) {
             broken.push(format!(
                 "{} does not take the workspace's lints",
                 member.name

@@ -58,9 +58,9 @@ fn fill_instead(file: &dyn File, wanted: u64, error: io::Error) -> io::Result<()
     let size = file.size()?;
     let mut filler = vec![0; wanted.saturating_sub(size).min(FILL_BYTES_MAX) as usize];
     let mut hasher = DefaultHasher::new();
-    for word in filler.chunks_exact_mut(size_of::<u64>()) {
+    for word in filler.as_chunks_mut().0 {
         hasher.write_u64(size);
-        word.copy_from_slice(&hasher.finish().to_le_bytes());
+        *word = hasher.finish().to_le_bytes();
     }
     write_all_at(file, &mut [IoSlice::new(&filler)], size)?;
     file.sync_data()

@@ -32,7 +32,7 @@ impl StartProgress {
     pub(super) fn reach_log(&self) {
         let _ = self
             .logs_left
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
                 left.checked_sub(1)
             });
     }

@@ -11,10 +11,9 @@ pub fn murmur2(data: &[u8]) -> i32 {
     const R: u32 = 24;
 
     let mut hash = SEED ^ data.len() as u32;
-    let words = data.chunks_exact(4);
-    let rest = words.remainder();
+    let (words, rest) = data.as_chunks();
     for word in words {
-        let mut k = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(M);
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
         k = (k ^ (k >> R)).wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ k;
     }

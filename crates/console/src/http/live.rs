@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::response::sse::{Event, KeepAlive};
 use axum::response::{IntoResponse, Response, Sse};
 use klamm_http::budget::Share;
-use maud::Markup;
+use maud::Html;
 
 use crate::pages;
 use crate::problem::{Problem, Result};
@@ -124,7 +124,7 @@ impl LiveStream {
             // The tokens are due for a refresh, which needs a new request. The update is dropped: the browser has
             // not seen its position, so a tail reads its records again.
             SessionState::Stale => {
-                return Ok(Step::Last(event("renew", path_prefix, Markup::default())));
+                return Ok(Step::Last(event("renew", path_prefix, Html::default())));
             }
             SessionState::Ended => return Ok(Step::End),
         };
@@ -144,8 +144,8 @@ impl LiveStream {
 }
 
 /// Browsers drop an event without data, so a space follows the markup.
-fn event(name: &str, path_prefix: &PathPrefix, markup: Markup) -> Event {
-    Event::default()
-        .event(name)
-        .data(without_controls(&path_prefix.markup(&markup.0)).replace('\r', "&#13;") + " ")
+fn event(name: &str, path_prefix: &PathPrefix, markup: Html) -> Event {
+    Event::default().event(name).data(
+        without_controls(&path_prefix.markup(&markup.into_string())).replace('\r', "&#13;") + " ",
+    )
 }

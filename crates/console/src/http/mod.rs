@@ -90,7 +90,7 @@ impl Server {
             let _scans = ScansAllowed(site.budgets.clone());
             let handler: Handler =
                 Arc::new(move |request| Box::pin(answer::answer(site.clone(), request)));
-            Ok(klamm_http::server::serve(socket, self.tls.as_ref(), handler).await)
+            klamm_http::server::serve(socket, self.tls.as_ref(), handler).await
         })
     }
 }

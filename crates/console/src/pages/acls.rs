@@ -9,7 +9,7 @@ use klamm_client::{
     Principal,
 };
 use klamm_operations::logins::acl_lockout;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::done;
 use crate::address::Fields;
@@ -158,7 +158,7 @@ fn resource(acl: &Acl) -> String {
     }
 }
 
-fn removal(acl: &Acl, number: usize) -> Markup {
+fn removal(acl: &Acl, number: usize) -> Html {
     let permission = acl.permission.name();
     let operation = acl.operation.name();
     let principal = acl.principal.to_string();
@@ -184,7 +184,7 @@ fn removal(acl: &Acl, number: usize) -> Markup {
     )
 }
 
-fn addition(fields: &Fields) -> Markup {
+fn addition(fields: &Fields) -> Html {
     let twice = |name| (name, name);
     let types = AclResourceType::ALL.iter().map(|kind| twice(kind.name()));
     let patterns = PatternType::ALL.iter().map(|pattern| twice(pattern.name()));

@@ -8,7 +8,7 @@
 use klamm_client::AclOperation;
 use klamm_operations::balance::{Measure, Options, Plan};
 use klamm_operations::moves;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::facts::{BRIEF, LASTING, pending};
 use crate::problem::Result;
@@ -76,7 +76,7 @@ pub(super) async fn moves(visit: &Visit) -> Result<Page> {
 }
 
 /// Renders a plan. Its skew is the largest distance of a broker's load from the even one, in percent.
-fn shown(visit: &Visit, plan: &Plan) -> Markup {
+fn shown(visit: &Visit, plan: &Plan) -> Html {
     // `named` lets this table be paged and sorted apart from the other. Numbers sort downwards, so the id is
     // negated.
     let brokers = Listing::new(visit, &plan.brokers)
@@ -139,6 +139,6 @@ fn shown(visit: &Visit, plan: &Plan) -> Markup {
     }
 }
 
-fn change(before: String, after: String) -> Markup {
+fn change(before: String, after: String) -> Html {
     html! { @if before != after { span.muted { (before) " → " } } (after) }
 }

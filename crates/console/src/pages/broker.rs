@@ -5,7 +5,7 @@
 //! column on a phone, and `or` renders the table, or its argument if there are no rows.
 
 use klamm_client::{AclOperation, ClusterNode, ConfigResource, LogDir, TopicPartition};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::health::{Census, Health};
 use super::{damage, settings};
@@ -82,7 +82,7 @@ pub(super) fn table_of(
     nodes: &[ClusterNode],
     census: &Census,
     sample: &Sample,
-) -> Markup {
+) -> Html {
     let node = |id: &i32| nodes.iter().find(|node| node.broker.id == *id);
     let dirs = |id: &i32| sample.log_dirs.get(id).into_iter().flatten();
     let stored = |id: &i32| {
@@ -153,7 +153,7 @@ fn troubles(sample: &Sample, id: i32) -> &[String] {
 }
 
 /// Renders a broker's troubles, traffic, log directories and damaged replicas.
-fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
+fn condition(visit: &Visit, id: i32, sample: &Sample) -> Html {
     let [into, out] = visit
         .cluster
         .history
@@ -188,7 +188,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
     }
 }
 
-async fn partitions(visit: &Visit, id: i32, sample: &Sample) -> Result<Markup> {
+async fn partitions(visit: &Visit, id: i32, sample: &Sample) -> Result<Html> {
     let topics = visit.cluster.topics().await?;
     let all = topics.iter().flat_map(|topic| {
         topic
@@ -231,7 +231,7 @@ async fn partitions(visit: &Visit, id: i32, sample: &Sample) -> Result<Markup> {
         )))
 }
 
-fn log_dir((dir, bytes): &(LogDir, i64)) -> [Markup; 5] {
+fn log_dir((dir, bytes): &(LogDir, i64)) -> [Html; 5] {
     let state = match &dir.state {
         Err(refusal) => badge(Tone::Bad, &refusal.to_string()),
         Ok(()) if dir.is_cordoned => badge(Tone::Plain, "Cordoned"),

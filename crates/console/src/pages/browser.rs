@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{Topic, TopicPartition};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::hints;
 use crate::address::path;
@@ -31,7 +31,7 @@ const FIXED_COLUMNS: usize = 4;
 type States = BTreeMap<(i32, i64), UncommittedReason>;
 
 /// Returns the list, and its rows.
-pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<(Markup, Vec<Row>)> {
+pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<(Html, Vec<Row>)> {
     let mut found = search(visit, topic).await?;
     let fields = &visit.fields;
     let layout = Layout::of(fields, &found.rows)?;
@@ -80,7 +80,7 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<(Markup, Vec
     Ok((list, found.rows))
 }
 
-pub(crate) fn tail_rows(topic: &str, news: &News) -> Markup {
+pub(crate) fn tail_rows(topic: &str, news: &News) -> Html {
     let gap = "Records were skipped here to keep up with the topic.";
     html! {
         @for note in news.oversize_note.as_deref().into_iter().chain(news.has_gap.then_some(gap)) {
@@ -113,7 +113,7 @@ pub(super) fn record_address(topic: &str, partition: i32, offset: i64) -> String
 }
 
 /// Says why a search may be incomplete, and what is masked.
-pub(super) fn notices(found: &SearchResult) -> Markup {
+pub(super) fn notices(found: &SearchResult) -> Html {
     let mut masks = std::iter::once(&found.mask).chain(found.rows.iter().map(|row| &row.mask));
     html! {
         div #notices.stack {
@@ -123,7 +123,7 @@ pub(super) fn notices(found: &SearchResult) -> Markup {
     }
 }
 
-pub(super) fn mask_notice(mask: &Mask) -> Markup {
+pub(super) fn mask_notice(mask: &Mask) -> Html {
     html! {
         p.notice.plain {
             "Some data is masked, also in searches and exports. Viewing it requires an ACL that allows ALTER on the "
@@ -133,7 +133,7 @@ pub(super) fn mask_notice(mask: &Mask) -> Markup {
 }
 
 /// The script follows `data-href` while the page has room, so the search goes on without a click.
-fn progress(visit: &Visit, found: &SearchResult, shown: &str) -> Result<Markup> {
+fn progress(visit: &Visit, found: &SearchResult, shown: &str) -> Result<Html> {
     let total = found.offsets_total;
     let done = (found.offsets_total - found.offsets_left).max(0);
     let read = visit
@@ -182,7 +182,7 @@ async fn states(visit: &Visit, topic: &str, rows: &[Row]) -> Result<States> {
     Ok(states)
 }
 
-fn table(topic: &str, layout: &Layout, rows: &[Row], states: &States) -> Markup {
+fn table(topic: &str, layout: &Layout, rows: &[Row], states: &States) -> Html {
     let has_numbers = |name: &str| {
         rows.iter()
             .any(|row| row.cell(name).is_some_and(Cell::is_number))
@@ -217,7 +217,7 @@ fn width(layout: &Layout) -> usize {
     layout.names().len() + usize::from(!matches!(layout, Layout::Chosen(_)))
 }
 
-fn row(topic: &str, layout: &Layout, row: &Row, state: Option<&UncommittedReason>) -> Markup {
+fn row(topic: &str, layout: &Layout, row: &Row, state: Option<&UncommittedReason>) -> Html {
     html! {
         tr {
             td.short {
@@ -237,7 +237,7 @@ fn row(topic: &str, layout: &Layout, row: &Row, state: Option<&UncommittedReason
 }
 
 /// A value that has none of the columns, such as a tombstone, takes the room of all of them.
-fn value(layout: &Layout, row: &Row) -> Markup {
+fn value(layout: &Layout, row: &Row) -> Html {
     let names = layout.names();
     let filled = names.iter().filter(|name| row.cell(name).is_some()).count();
     let further = row.member_count.saturating_sub(filled);
@@ -259,11 +259,11 @@ fn value(layout: &Layout, row: &Row) -> Markup {
 }
 
 /// The script unfolds the record below its row; without it the link opens the record's page.
-pub(super) fn time_link(topic: &str, row: &Row) -> Markup {
+pub(super) fn time_link(topic: &str, row: &Row) -> Html {
     html! { a.record href=(record_address(topic, row.partition, row.offset)) { (stamp(row.timestamp_ms)) } }
 }
 
-fn nothing(found: &SearchResult, topic: &str, is_filtered: bool) -> Markup {
+fn nothing(found: &SearchResult, topic: &str, is_filtered: bool) -> Html {
     if !found.cursor.is_empty() {
         empty("No matches so far", "The search has not reached the end.")
     } else if is_filtered {

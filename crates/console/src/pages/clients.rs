@@ -7,7 +7,7 @@
 
 use klamm_client::{AclOperation, QuotaEntity, QuotaName};
 use klamm_operations::units::{QUOTAS, parse_quota};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::done;
 use super::facts::{gaps, pending};
@@ -191,7 +191,7 @@ fn entity(fields: &Fields, is_exact: bool) -> QuotaEntity {
     }
 }
 
-fn removal(entity: &QuotaEntity, quota: &str, number: usize) -> Markup {
+fn removal(entity: &QuotaEntity, quota: &str, number: usize) -> Html {
     let parts: Vec<_> = entity
         .parts()
         .map(|(kind, name)| (kind, name.map_or(DEFAULT.into(), |name| format!("={name}"))))

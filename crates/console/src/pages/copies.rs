@@ -10,7 +10,7 @@ use std::sync::Arc;
 use klamm_client::{OffsetSpec, Topic};
 use klamm_operations::mirrors::{self, Exact};
 use klamm_operations::policies::{self, Policies};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::facts::{self, BRIEF, pending};
 use crate::cluster::{TopicSample, View, led_partitions, list_offsets};
@@ -147,7 +147,7 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
 }
 
 /// Shows a topic's Iceberg tables. Their errors can quote records, so they stay on the connector's page.
-pub(super) async fn tables(visit: &Visit, topic: &str) -> Result<Markup> {
+pub(super) async fn tables(visit: &Visit, topic: &str) -> Result<Html> {
     let content = facts::connectors(visit).await?.map_or_else(pending, |connectors| {
         let tables: Vec<_> = connectors.tables.iter().filter(|table| table.topic == topic).collect();
         html! {
@@ -184,7 +184,7 @@ async fn with_policies(cluster: &View) -> Result<(Arc<[Arc<Topic>]>, Policies)> 
     ))
 }
 
-fn role(topic: &Exact) -> Markup {
+fn role(topic: &Exact) -> Html {
     match topic.problem {
         Some(_) => badge(Tone::Bad, "Failing"),
         None if topic.is_stopped(now_ms()) => badge(Tone::Bad, "Not copying"),
@@ -192,6 +192,6 @@ fn role(topic: &Exact) -> Markup {
     }
 }
 
-fn hidden(topics: usize) -> Markup {
+fn hidden(topics: usize) -> Html {
     html! { @if topics > 0 { p.notice.warning { "This list omits " (plural(topics, "topic")) " whose settings you are not authorized to view." } } }
 }

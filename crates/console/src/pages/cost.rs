@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use klamm_client::AclOperation;
 use klamm_operations::cost::{self, Bill, Prices, Requests, TopicCost};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::facts::{LASTING, pending};
 use crate::address::Fields;
@@ -59,7 +59,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     ))
 }
 
-fn price_form(fields: &Fields) -> Markup {
+fn price_form(fields: &Fields) -> Html {
     let usual = Prices::default();
     html! {
         form.row method="get" {
@@ -96,7 +96,7 @@ fn per_month(cost: &TopicCost) -> String {
     )
 }
 
-fn summary(bill: &Bill) -> Markup {
+fn summary(bill: &Bill) -> Html {
     let Requests { put, get, list, .. } = bill.requests;
     html! {
         @for gap in bill.gaps.iter().take(5) {
@@ -118,7 +118,7 @@ fn summary(bill: &Bill) -> Markup {
     }
 }
 
-fn topics(visit: &Visit, bill: &Bill) -> Markup {
+fn topics(visit: &Visit, bill: &Bill) -> Html {
     Listing::new(visit, &bill.topics)
         .column(Long("Topic"), |cost| {
             if cost.is_sum() {
@@ -147,7 +147,7 @@ fn topics(visit: &Visit, bill: &Bill) -> Markup {
         ))
 }
 
-fn advice(visit: &Visit, bill: &Bill) -> Markup {
+fn advice(visit: &Visit, bill: &Bill) -> Html {
     let table = Listing::new(visit, &bill.advice)
         .named("advice")
         .column(Long("Topic"), |advice| {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use klamm_operations::copies::{Flaw, Scrub, Survey, WaitingElection};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::limits::DAMAGE_ROWS_MAX;
 use crate::text::{count, cut, list, size};
@@ -22,7 +22,7 @@ pub(super) fn sections(
     survey: &Survey,
     flaw_counts: &BTreeMap<i32, usize>,
     broker: Option<i32>,
-) -> Markup {
+) -> Html {
     let is_shown = |id: i32| broker.is_none_or(|broker| broker == id);
     let flaws = survey.losses.iter().chain(&survey.suspects);
     let flaws: Vec<&Flaw> = flaws.filter(|flaw| is_shown(flaw.broker)).collect();
@@ -72,7 +72,7 @@ pub(super) fn sections(
     }
 }
 
-fn flaw_row(flaw: &Flaw) -> [Markup; 5] {
+fn flaw_row(flaw: &Flaw) -> [Html; 5] {
     let tone = if flaw.is_lost() {
         Tone::Bad
     } else {
@@ -87,14 +87,14 @@ fn flaw_row(flaw: &Flaw) -> [Markup; 5] {
     ]
 }
 
-fn election_row(election: &WaitingElection) -> [Markup; 2] {
+fn election_row(election: &WaitingElection) -> [Html; 2] {
     cells![
         html! { (link("topics", &election.topic)) " " (election.partition) },
         list(&election.awaited)
     ]
 }
 
-fn scrub_row(broker: i32, scrub: &Scrub) -> [Markup; 3] {
+fn scrub_row(broker: i32, scrub: &Scrub) -> [Html; 3] {
     let activity = scrub.running_round().map_or_else(
         || "Idle".to_owned(),
         |round| {

@@ -9,7 +9,7 @@
 use klamm_client::AclOperation;
 use klamm_operations::databases::{DatabaseCopy, Role, Status, Table, TableState};
 use klamm_operations::tables::QUERY;
-use maud::{Markup, html};
+use maud::{Html, html};
 use reqwest::Method;
 
 use crate::connect::Connect;
@@ -89,7 +89,7 @@ async fn copies(connect: &Connect) -> Result<Vec<DatabaseCopy>> {
     Ok(DatabaseCopy::all(&answer))
 }
 
-async fn tables(visit: &Visit, status: &Status) -> Result<Markup> {
+async fn tables(visit: &Visit, status: &Status) -> Result<Html> {
     let page = PageOfRows::new(visit, &status.tables);
     // `hidden` has the masking rules that apply to this visitor. Any of them hides all reasons, whatever its topics
     // are.
@@ -126,7 +126,7 @@ async fn tables(visit: &Visit, status: &Status) -> Result<Markup> {
     }))
 }
 
-fn state(word: &str) -> Markup {
+fn state(word: &str) -> Html {
     let tone = match word {
         "current" => Tone::Good,
         "failed" | "waiting" => Tone::Bad,

@@ -1,7 +1,7 @@
 //! The events that the brokers remember: elections, changes of the ISR, rebalances, and their reasons.
 
 use klamm_operations::nodes::{self, Event};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::facts::{self, gaps, pending};
 use crate::problem::Result;
@@ -34,7 +34,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     ))
 }
 
-pub(super) fn table(visit: &Visit, events: &[Event]) -> Markup {
+pub(super) fn table(visit: &Visit, events: &[Event]) -> Html {
     Listing::new(visit, events.iter().rev())
         .named("events")
         .column(Short("When"), |event| html! { span title={ (date_time(event.at_ms)) " UTC" } { (ago(event.at_ms)) } })

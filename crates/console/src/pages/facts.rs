@@ -11,7 +11,7 @@ use klamm_client::AclOperation;
 use klamm_operations::nodes::{self, Answers, Event};
 use klamm_operations::policies::{self, Policies};
 use klamm_operations::tables::{self, Table};
-use maud::{Markup, html};
+use maud::{Html, html};
 use reqwest::Method;
 
 use crate::connect::{items, text};
@@ -151,7 +151,7 @@ pub(super) async fn events(visit: &Visit) -> Result<Option<Arc<Answers<Vec<Event
 }
 
 /// Stands in for a fact that is still being found.
-pub(super) fn pending() -> Markup {
+pub(super) fn pending() -> Html {
     empty(
         "Querying the cluster…",
         html! { "The result will appear here. " a href="" { "Reload" } },
@@ -159,7 +159,7 @@ pub(super) fn pending() -> Markup {
 }
 
 /// Names the brokers whose facts are missing, so that an empty list is not taken for a quiet cluster.
-pub(super) fn gaps<T>(answers: &Answers<T>) -> Markup {
+pub(super) fn gaps<T>(answers: &Answers<T>) -> Html {
     html! {
         @for (id, reason) in answers.iter().filter_map(|(id, answer)| Some((id, answer.why_unknown()?))).take(5) {
             p.notice.warning { "Broker " (id) " " (reason) "." }

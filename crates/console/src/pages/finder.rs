@@ -1,7 +1,7 @@
 //! The search line above a topic's records, with its options and the exports.
 
 use klamm_filter::Path;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::address::{Fields, path};
 use crate::limits::COLUMNS_MAX;
@@ -37,7 +37,7 @@ const OPTIONS: [(&str, &str); 8] = [
 const OPTION_BYTES_MAX: usize = 60;
 
 /// `rows` are the results, whose fields are offered as columns.
-pub(super) fn form(visit: &Visit, topic: &str, rows: &[Row]) -> Markup {
+pub(super) fn form(visit: &Visit, topic: &str, rows: &[Row]) -> Html {
     let fields = &visit.fields;
     let line = fields.get(if fields.has("find") { "find" } else { "filter" });
     html! {
@@ -59,7 +59,7 @@ pub(super) fn form(visit: &Visit, topic: &str, rows: &[Row]) -> Markup {
     }
 }
 
-fn options(fields: &Fields) -> Markup {
+fn options(fields: &Fields) -> Html {
     html! {
         div.row {
             (form::input(fields, "q", "Text", "In addition to a condition"))
@@ -80,7 +80,7 @@ fn options(fields: &Fields) -> Markup {
 }
 
 /// A folded option must not narrow a search unseen. Each link takes one away.
-fn options_in_force(visit: &Visit) -> Markup {
+fn options_in_force(visit: &Visit) -> Html {
     let fields = &visit.fields;
     let set: Vec<_> = OPTIONS
         .iter()
@@ -106,7 +106,7 @@ fn options_in_force(visit: &Visit) -> Markup {
 }
 
 /// Offers the members of the shown values as columns. Each link adds or removes one.
-fn column_choices(visit: &Visit, rows: &[Row]) -> Markup {
+fn column_choices(visit: &Visit, rows: &[Row]) -> Html {
     let chosen = columns(&visit.fields).unwrap_or_default();
     let mut offered: Vec<&Path> = Vec::new();
     for path in chosen
@@ -137,7 +137,7 @@ fn column_choices(visit: &Visit, rows: &[Row]) -> Markup {
     }
 }
 
-fn exports(visit: &Visit, topic: &str) -> Markup {
+fn exports(visit: &Visit, topic: &str) -> Html {
     let query = visit
         .fields
         .query_with(&[("cursor", ""), ("read", ""), ("shown", "")]);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{GroupDescription, GroupMember, OffsetSpec, TopicPartition};
 use klamm_operations::nodes;
 use klamm_operations::offsets::GroupOffsets;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{browser, done};
 use crate::address::path;
@@ -175,7 +175,7 @@ pub(super) async fn delete(visit: &Visit, id: &str) -> Result<String> {
     Ok(done(&["groups"], "deleted"))
 }
 
-pub(super) fn lag(visit: &Visit, sample: &Sample, id: &str) -> Markup {
+pub(super) fn lag(visit: &Visit, sample: &Sample, id: &str) -> Html {
     sparkline(
         &visit.cluster.history.lock().of_group(id),
         &known(sample.lag(id), count),
@@ -202,7 +202,7 @@ pub(super) fn fault(sample: &Sample, id: &str) -> Option<GroupFault> {
 }
 
 /// Shows nothing for a group that is stable and reads.
-pub(super) fn exception(sample: &Sample, id: &str, name: &str) -> Markup {
+pub(super) fn exception(sample: &Sample, id: &str, name: &str) -> Html {
     match (fault(sample, id), name) {
         (Some(GroupFault::Deserted), _) => badge(Tone::Warning, "Falling behind"),
         (Some(GroupFault::Stuck), _) => badge(Tone::Warning, "Stuck"),
@@ -274,7 +274,7 @@ async fn positions<'g>(
     Ok(positions.collect())
 }
 
-fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Markup {
+fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Html {
     let next = |position: &Position<'_>| {
         html! {
             a href=(browser::address(&position.name, position.offset)) title="The records that the group reads next" { (text::list(position.offset)) }
@@ -302,7 +302,7 @@ fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Markup {
         ))
 }
 
-fn members(visit: &Visit, members: &[GroupMember]) -> Markup {
+fn members(visit: &Visit, members: &[GroupMember]) -> Html {
     Listing::new(visit, members)
         .named("members")
         .column(Long("Client"), |member| text::name(&member.client_id))

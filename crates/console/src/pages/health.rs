@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use klamm_client::{ClusterNode, Partition, Topic};
 use klamm_operations::health::{Faults, Findings, Violation};
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use super::facts::Connectors;
 use super::{damage, groups};
@@ -61,14 +61,14 @@ impl Health {
 }
 
 /// Shows only the exception.
-impl Render for Health {
-    fn render(&self) -> Markup {
-        match self {
+impl ToHtml for Health {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(match self {
             Self::InSync => html! {},
             Self::UnderReplicated => badge(Tone::Warning, "Under-replicated"),
             Self::UnderMinIsr => badge(Tone::Bad, "Below min ISR"),
             Self::Offline => badge(Tone::Bad, "Offline"),
-        }
+        });
     }
 }
 
@@ -132,7 +132,7 @@ pub(super) fn verdict(
     mut findings: Findings,
     sample: &Sample,
     connectors: &Result<Option<Arc<Connectors>>>,
-) -> Markup {
+) -> Html {
     let known = || {
         connectors
             .iter()

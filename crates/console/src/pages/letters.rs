@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_backlog::dead_letters::{self, CopySearch, LetterId};
 use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{Header, Record, Topic};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::Instant;
 
 use super::resend::{self, Sender, Value};
@@ -53,8 +53,8 @@ struct LetterPosition {
 #[derive(Default)]
 struct Details {
     /// The topic of origin, and a link to the original record.
-    origin: Option<(String, Markup)>,
-    error: Markup,
+    origin: Option<(String, Html)>,
+    error: Html,
     /// Whether the record is itself the copy of a letter.
     has_failed_again: bool,
     /// Whether the record lacks part of its original.
@@ -66,7 +66,7 @@ pub(super) async fn list(
     visit: &Visit,
     topic: &Topic,
     connector: Option<OfConnector<'_>>,
-) -> Result<Markup> {
+) -> Result<Html> {
     let name = &*topic.name;
     let found = find(
         visit,
@@ -196,7 +196,7 @@ pub(super) async fn sent_notice(
     topic: &str,
     partition: i32,
     record: &Record<'_>,
-) -> Option<Markup> {
+) -> Option<Html> {
     let origin = dead_letters::origin(record)?;
     let receipts = &visit.console.receipts;
     let letter = LetterId::new(topic, partition, record.offset, record.timestamp);
@@ -357,7 +357,7 @@ fn posted_places(fields: &Fields) -> Result<BTreeSet<LetterPosition>> {
     }
 }
 
-fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'_>>) -> Markup {
+fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'_>>) -> Html {
     let action = path(&["topics", topic, "dead-letters"]);
     let back = form::hidden(
         "connector",
@@ -373,7 +373,7 @@ fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'
     }
 }
 
-fn pager(visit: &Visit, found: &SearchResult) -> Markup {
+fn pager(visit: &Visit, found: &SearchResult) -> Html {
     html! {
         nav.pager aria-label="Pages" {
             span { (plural(found.rows.len(), "dead-letter record")) ", newest first" }
@@ -388,7 +388,7 @@ fn pager(visit: &Visit, found: &SearchResult) -> Markup {
     }
 }
 
-fn incomplete_notice() -> Markup {
+fn incomplete_notice() -> Html {
     html! {
         p.notice.plain {
             "A record that was redriven by another console, or before this console started, may not be marked as sent. "
@@ -397,7 +397,7 @@ fn incomplete_notice() -> Markup {
     }
 }
 
-fn receipt_badge(origin: &str, receipt: Receipt) -> Markup {
+fn receipt_badge(origin: &str, receipt: Receipt) -> Html {
     match receipt {
         Receipt::Unconfirmed => badge(Tone::Warning, "Perhaps sent"),
         Receipt::Sent {
@@ -417,7 +417,7 @@ fn copy_address(topic: &str, partition: i32, offset: Option<i64>) -> String {
     )
 }
 
-pub(super) fn origin_link(origin: &dead_letters::Origin<'_>) -> Markup {
+pub(super) fn origin_link(origin: &dead_letters::Origin<'_>) -> Html {
     let Some((partition, offset)) = origin.partition.zip(origin.offset) else {
         return crate::view::link("topics", origin.topic);
     };
@@ -427,7 +427,7 @@ pub(super) fn origin_link(origin: &dead_letters::Origin<'_>) -> Markup {
     html! { a href=(address) { (text::name(origin.topic)) (place) } }
 }
 
-fn error(seen: &MaskedRecord<'_>) -> Markup {
+fn error(seen: &MaskedRecord<'_>) -> Html {
     let header = |ends: &[&str]| {
         let is_wanted = |key: &[u8]| {
             ends.iter().any(|end| key.ends_with(end.as_bytes()))

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use klamm_client::{AclOperation, Admin, GroupListing};
 use klamm_protocol::messages::DescribeGroupsRequest;
-use maud::{Markup, html};
+use maud::{Html, html};
 use reqwest::Method;
 
 use super::schemas;
@@ -88,7 +88,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     Ok(Page::new("My access", body))
 }
 
-async fn topics(visit: &Visit) -> Result<Option<Markup>> {
+async fn topics(visit: &Visit) -> Result<Option<Html>> {
     let names = visit
         .cluster
         .topics()
@@ -100,7 +100,7 @@ async fn topics(visit: &Visit) -> Result<Option<Markup>> {
 }
 
 /// `None` unless the registry checks the visitor's rights.
-async fn subjects(visit: &Visit) -> Result<Option<Markup>> {
+async fn subjects(visit: &Visit) -> Result<Option<Html>> {
     let Some(names) = schemas::guarded_subjects(visit).await? else {
         return Ok(None);
     };
@@ -108,7 +108,7 @@ async fn subjects(visit: &Visit) -> Result<Option<Markup>> {
 }
 
 /// `None` unless Connect checks the visitor's rights.
-async fn connectors(visit: &Visit) -> Result<Option<Markup>> {
+async fn connectors(visit: &Visit) -> Result<Option<Html>> {
     if !visit.connect_decides().await? {
         return Ok(None);
     }
@@ -130,7 +130,7 @@ async fn connectors(visit: &Visit) -> Result<Option<Markup>> {
         .map(Some)
 }
 
-async fn groups(visit: &Visit) -> Result<Option<Markup>> {
+async fn groups(visit: &Visit) -> Result<Option<Html>> {
     let mut all = visit.cluster.admin.list_groups(&[], &[]).await?;
     all.retain(|group| visit.fields.selects(&group.id));
     let page = PageOfRows::by("groups", visit, &all);
@@ -153,7 +153,7 @@ async fn groups(visit: &Visit) -> Result<Option<Markup>> {
 }
 
 /// `None` on a console without masks.
-async fn masks(visit: &Visit) -> Result<Option<Markup>> {
+async fn masks(visit: &Visit) -> Result<Option<Html>> {
     let all = Mask(visit.console.config.masks.0.clone()).resources();
     let hidden = Sight::of(visit).await?.hidden().resources();
     let row = |resource: &String| {
@@ -170,7 +170,7 @@ async fn masks(visit: &Visit) -> Result<Option<Markup>> {
 }
 
 impl Kind {
-    async fn list(&self, visit: &Visit, mut names: Vec<String>) -> Result<Markup> {
+    async fn list(&self, visit: &Visit, mut names: Vec<String>) -> Result<Html> {
         names.retain(|name| visit.fields.selects(name));
         names.sort();
         let page = PageOfRows::by(self.section, visit, &names);
@@ -239,7 +239,7 @@ async fn rights_on_groups(
     Ok(rights)
 }
 
-fn operations(allowed: &[AclOperation]) -> Markup {
+fn operations(allowed: &[AclOperation]) -> Html {
     html! {
         div.rights {
             @for operation in allowed { (badge(Tone::Plain, operation.name())) " " }

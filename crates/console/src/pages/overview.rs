@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use klamm_client::Topic;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::health::{Census, verdict};
 use super::{broker, groups, topics};
@@ -67,7 +67,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
 }
 
 /// Counts as the list of topics does, which shows the internal ones only on request.
-fn regular_and_internal(all: &[Arc<Topic>], figure: fn(&Topic) -> usize) -> Markup {
+fn regular_and_internal(all: &[Arc<Topic>], figure: fn(&Topic) -> usize) -> Html {
     let sum = |is_internal| {
         let of_kind = all
             .iter()
@@ -80,7 +80,7 @@ fn regular_and_internal(all: &[Arc<Topic>], figure: fn(&Topic) -> usize) -> Mark
     }
 }
 
-fn charts(visit: &Visit, sample: &Sample) -> Markup {
+fn charts(visit: &Visit, sample: &Sample) -> Html {
     let history = visit.cluster.history.lock();
     let span = history.span();
     let is_denied = sample.group_count.is_some() && sample.log_dirs.is_empty();
@@ -98,7 +98,7 @@ fn charts(visit: &Visit, sample: &Sample) -> Markup {
     }
 }
 
-fn busiest(visit: &Visit, all: &[Arc<Topic>], sample: &Sample) -> Markup {
+fn busiest(visit: &Visit, all: &[Arc<Topic>], sample: &Sample) -> Html {
     let mut own: Vec<_> = all
         .iter()
         .filter(|topic| !topics::is_internal(topic))
@@ -131,7 +131,7 @@ fn busiest(visit: &Visit, all: &[Arc<Topic>], sample: &Sample) -> Markup {
     )
 }
 
-fn furthest_behind(visit: &Visit, sample: &Sample) -> Markup {
+fn furthest_behind(visit: &Visit, sample: &Sample) -> Html {
     let order = |id: &str| {
         Some(Reverse((
             sample.groups[id].behind().map(|(behind_ms, _)| behind_ms),

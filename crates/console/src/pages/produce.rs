@@ -4,7 +4,7 @@
 use klamm_client::{Delivered, Header, Producer, ProducerConfig, ProducerRecord, Topic};
 use klamm_reader::Placement;
 use klamm_serdes::{Error, Serializer};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::value::RawValue;
 
 use super::done;
@@ -37,7 +37,7 @@ enum Subject {
 
 /// Renders the form, with the topic's schemas beside it. After a refusal the fields have the visitor's input, which
 /// neither the preselected format nor the example may replace.
-pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
+pub(super) async fn form(visit: &Visit, topic: &str) -> Html {
     let fields = &visit.fields;
     let (key, value) = tokio::join!(subject(visit, topic, "key"), subject(visit, topic, "value"));
     let format = |name, label, subject| {
@@ -116,7 +116,7 @@ pub(super) fn formats(visit: &Visit) -> impl Iterator<Item = (&'static str, &'st
         .filter(move |(format, _)| *format != "schema" || has_registry)
 }
 
-pub(super) fn without_schema_box(fields: &Fields) -> Markup {
+pub(super) fn without_schema_box(fields: &Fields) -> Html {
     form::checkbox(
         fields,
         WITHOUT_SCHEMA,

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use klamm_client::TopicPartition;
 use klamm_operations::queues::{self, Jobs, Queue};
 use klamm_operations::shares::{Range, Standing};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::limits::PAGE_ROWS;
 use crate::problem::Result;
@@ -90,7 +90,7 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
 }
 
 /// Renders the ranges of offsets whose jobs run, wait for a retry, or are unwritten.
-fn in_flight(jobs: &Jobs) -> Markup {
+fn in_flight(jobs: &Jobs) -> Html {
     let ranges = jobs
         .states
         .iter()
@@ -132,7 +132,7 @@ fn in_flight(jobs: &Jobs) -> Markup {
     }
 }
 
-fn state(jobs: &Jobs) -> Markup {
+fn state(jobs: &Jobs) -> Html {
     if jobs.problems.is_empty() {
         badge(Tone::Good, "ok")
     } else {

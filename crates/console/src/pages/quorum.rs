@@ -4,7 +4,7 @@
 //! renders the table, or its argument if there are no rows.
 
 use klamm_client::{Quorum, QuorumReplica};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::problem::{Problem, Result};
 use crate::text::{count, known, list};
@@ -49,7 +49,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     Ok(Page::new("Metadata quorum", live("quorum", content)))
 }
 
-fn nodes(visit: &Visit, quorum: &Quorum) -> Markup {
+fn nodes(visit: &Visit, quorum: &Quorum) -> Html {
     // The leader reports -1 for a node whose log end it does not know.
     let end = |node: &QuorumReplica| Some(node.log_end_offset).filter(|end| *end >= 0);
     let lag = |node: &QuorumReplica| Some(leader(quorum, node).log_end_offset - end(node)?);

@@ -10,7 +10,7 @@ use klamm_client::{Record, Records, TopicPartition};
 use klamm_filter::Json;
 use klamm_reader::Change;
 use klamm_serdes::{Payload, SchemaId};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{browser, letters, schemas};
 use crate::address::path;
@@ -141,7 +141,7 @@ pub(super) fn first(batch: &Records) -> Record<'_> {
         .expect("read_at has checked the first record")
 }
 
-pub(super) fn place(name: &TopicPartition, record: &Record<'_>) -> Markup {
+pub(super) fn place(name: &TopicPartition, record: &Record<'_>) -> Html {
     facts(&[
         ("Topic", &link("topics", &name.topic)),
         ("Partition", &name.partition),
@@ -150,7 +150,7 @@ pub(super) fn place(name: &TopicPartition, record: &Record<'_>) -> Markup {
     ])
 }
 
-pub(super) fn uncommitted_notice(state: Option<UncommittedReason>) -> Markup {
+pub(super) fn uncommitted_notice(state: Option<UncommittedReason>) -> Html {
     html! {
         @match state {
             None => {}
@@ -165,7 +165,7 @@ pub(super) fn uncommitted_notice(state: Option<UncommittedReason>) -> Markup {
 }
 
 /// Shows what a change event did to its row.
-fn change(visit: &Visit, value: &Content<'_>) -> Markup {
+fn change(visit: &Visit, value: &Content<'_>) -> Html {
     let json = value.text().and_then(Json::parse);
     let Some(change) = json.as_ref().and_then(Change::of) else {
         return html! {};
@@ -198,7 +198,7 @@ async fn part(
     payload: Option<Payload<'_>>,
     content: &Content<'_>,
     mask: &Mask,
-) -> Markup {
+) -> Html {
     let as_text = |text: &str| {
         (
             json::pretty(text).unwrap_or_else(|| html! { (cut(text, SHOWN_BYTES_MAX)) }),
@@ -261,7 +261,7 @@ async fn part(
     }
 }
 
-fn headers(visit: &Visit, seen: &MaskedRecord<'_>) -> Markup {
+fn headers(visit: &Visit, seen: &MaskedRecord<'_>) -> Html {
     let title = if seen.has_more_headers {
         "The first headers"
     } else {

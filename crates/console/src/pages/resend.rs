@@ -11,7 +11,7 @@ use klamm_backlog::dead_letters::{self, LetterId};
 use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{AclOperation, Delivered, Header, Producer, ProducerRecord, Record, Topic};
 use klamm_serdes::VALUE_HEADER;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::record::{first, place, uncommitted_notice};
 use super::{browser, letters, produce};
@@ -315,7 +315,7 @@ impl<'v> Sender<'v> {
 }
 
 /// Returns the fields for a new value. They begin with the old one, in the format that gives it back.
-async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Markup> {
+async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Html> {
     let has_schema = produce::has_schema(visit, target, "value").await;
     // The formats are those of the produce form. The empty one is plain text.
     let (format, text) = match value {

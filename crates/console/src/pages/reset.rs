@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_client::TopicPartition;
 use klamm_operations::offsets::{GroupOffsets, Offsets};
 use klamm_operations::reset::{self, Reset, Target};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::done;
 use crate::limits::CALL_PARTITIONS_MAX;
@@ -159,7 +159,7 @@ async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<Top
     }
 }
 
-fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
+fn preview(visit: &Visit, plan: &[Reset]) -> Html {
     let moves = || {
         plan.iter()
             .filter_map(|reset| Some(reset.after.saturating_sub(reset.before?)))

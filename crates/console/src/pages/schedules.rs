@@ -8,7 +8,7 @@ use klamm_client::AclOperation;
 use klamm_operations::schedules::{
     self, Cancellation, Cancelled, Inbox, Listing, Pending, Schedule, Selection, State,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{done, produce};
 use crate::limits::{PAGE_ROWS, SCHEDULE_LISTING_BYTES_MAX};
@@ -110,7 +110,7 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
     ))
 }
 
-async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Markup> {
+async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Html> {
     // A mask is the set of rules that hide fields from this visitor. A pending record belongs to the inbox and to
     // the target, so the rules of both apply.
     let sight = Sight::of(visit).await?;
@@ -236,7 +236,7 @@ pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
     }
 }
 
-fn state(schedule: &Schedule) -> Markup {
+fn state(schedule: &Schedule) -> Html {
     badge(
         if schedule.state() == State::Ok {
             Tone::Good

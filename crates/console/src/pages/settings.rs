@@ -5,7 +5,7 @@ use klamm_client::{
 };
 use klamm_config::setting::Scope;
 use klamm_operations::time::parse_duration;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::done;
 use crate::connect::HIDDEN;
@@ -25,7 +25,7 @@ const EVERYDAY: [&str; 4] = [
     "retention.ms",
 ];
 
-pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Markup> {
+pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Html> {
     let scope = if resource.kind == ResourceType::Topic {
         Scope::Topic
     } else {
@@ -95,7 +95,7 @@ pub(super) fn without_unit(name: &str, value: &str) -> String {
     }
 }
 
-fn value(entry: &ConfigEntry) -> Markup {
+fn value(entry: &ConfigEntry) -> Html {
     let text = if entry.is_sensitive {
         HIDDEN
     } else {
@@ -110,7 +110,7 @@ fn value(entry: &ConfigEntry) -> Markup {
     html! { code { (cut(text, 1000)) } @if let Some(readable) = readable { span.muted { " · " (readable) } } }
 }
 
-fn source(entry: &ConfigEntry) -> Markup {
+fn source(entry: &ConfigEntry) -> Html {
     match source_name(entry) {
         (Some(tone), name) => badge(tone, name),
         (None, name) => html! { span.muted { (name) } },
@@ -127,7 +127,7 @@ fn source_name(entry: &ConfigEntry) -> (Option<Tone>, &'static str) {
     }
 }
 
-fn editor(entry: &ConfigEntry, meaning: Option<&str>) -> Markup {
+fn editor(entry: &ConfigEntry, meaning: Option<&str>) -> Html {
     let name = &entry.name;
     html! {
         button.changes popovertarget=(name) aria-label={ "Edit " (name) } { "Edit" }

@@ -1,7 +1,7 @@
 //! Streams applications, drawn from the topology that their group's coordinator knows (KIP-1071).
 
 use klamm_client::{StreamsApplication, StreamsThread};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::groups;
 use crate::address::path;
@@ -152,7 +152,7 @@ fn topic(application: &str, name: &str, role: &'static str, sample: &Sample) -> 
     }
 }
 
-fn thread(thread: &StreamsThread) -> [Markup; 5] {
+fn thread(thread: &StreamsThread) -> [Html; 5] {
     let [active, standby, warmup] = [
         &thread.tasks.active,
         &thread.tasks.standby,

@@ -6,7 +6,7 @@
 use klamm_client::{
     AclOperation, ConfigResource, NewPartitions, OffsetSpec, Topic, TopicPartition,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::health::Health;
 use super::topics::replication_factor;
@@ -151,12 +151,7 @@ pub(super) async fn delete(visit: &Visit, name: &str) -> Result<String> {
     Ok(done(&["topics"], "deleted"))
 }
 
-async fn partitions(
-    visit: &Visit,
-    topic: &Topic,
-    sample: &Sample,
-    may_add: bool,
-) -> Result<Markup> {
+async fn partitions(visit: &Visit, topic: &Topic, sample: &Sample, may_add: bool) -> Result<Html> {
     let mut all: Vec<_> = topic.partitions.iter().collect();
     // The least healthy partitions come first, until the visitor sorts by a column.
     all.sort_by_key(|partition| std::cmp::Reverse(Health::of(topic, partition, sample)));
@@ -208,7 +203,7 @@ async fn partitions(
     })
 }
 
-fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
+fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Html {
     let readers: Vec<_> = sample
         .groups
         .iter()
@@ -241,7 +236,7 @@ fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
     live("readers", content)
 }
 
-fn deletion_form(visit: &Visit, name: &str) -> Markup {
+fn deletion_form(visit: &Visit, name: &str) -> Html {
     html! {
         form.card.padded.stack.narrow method="post" {
             p { "This deletes " strong { (name) } " with all its records. It cannot be undone." }

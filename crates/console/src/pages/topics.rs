@@ -1,7 +1,7 @@
 //! The list of topics, and the form for a new one.
 
 use klamm_client::{NewTopic, Topic};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::health::Health;
 use super::{PROPAGATION_PAUSE, done, facts, settings};
@@ -154,7 +154,7 @@ pub(super) async fn create(visit: &Visit) -> Result<String> {
     })
 }
 
-pub(super) fn rate(visit: &Visit, sample: &Sample, topic: &str) -> Markup {
+pub(super) fn rate(visit: &Visit, sample: &Sample, topic: &str) -> Html {
     let rate = sample
         .topics
         .get(topic)
@@ -185,7 +185,7 @@ pub(super) fn replication_factor(topic: &Topic) -> usize {
         .map_or(0, |partition| partition.replicas.len())
 }
 
-pub(super) fn none_yet() -> Markup {
+pub(super) fn none_yet() -> Html {
     empty(
         "No topics yet",
         html! { "The cluster has no topics that you can access. " a.changes href="/new-topic" { "Create one" } },

@@ -2,7 +2,7 @@
 
 use klamm_client::{ScramCredentialInfo, ScramMechanism};
 use klamm_operations::logins::BrokerLogins;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::done;
 use crate::address::Fields;
@@ -106,7 +106,7 @@ fn mechanism(fields: &Fields) -> Result<ScramMechanism> {
         .ok_or_else(|| Problem::invalid("Choose a mechanism."))
 }
 
-fn addition(fields: &Fields) -> Markup {
+fn addition(fields: &Fields) -> Html {
     let mechanisms = ScramMechanism::ALL
         .iter()
         .map(|mechanism| (mechanism.mechanism_name(), mechanism.mechanism_name()));

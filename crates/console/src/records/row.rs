@@ -2,7 +2,7 @@
 
 use klamm_filter::{Json, Path};
 use klamm_reader::Change;
-use maud::Markup;
+use maud::Html;
 
 use super::MaskedRecord;
 use super::query::{columns, selected};
@@ -20,8 +20,8 @@ pub(crate) struct Row {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp_ms: i64,
-    pub(crate) key: Markup,
-    pub(crate) value: Markup,
+    pub(crate) key: Html,
+    pub(crate) value: Html,
     /// The chosen fields by their paths. Without a choice, the first members of the value or the
     /// columns of a change event.
     pub(crate) cells: Vec<(String, Cell)>,

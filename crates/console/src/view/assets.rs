@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -44,7 +44,7 @@ pub(super) fn address(path: &str) -> String {
 }
 
 /// Returns the elements that load the style sheets and scripts.
-pub(super) fn links() -> Markup {
+pub(super) fn links() -> Html {
     html! {
         @for (path, media_type, _) in ASSETS {
             @if *media_type == STYLE { link rel="stylesheet" href=(address(path)); }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::time::{clock, clock_stamp};
 use crate::cluster::Series;
@@ -19,7 +19,7 @@ pub(crate) fn chart(
     span: &Range<i64>,
     show: fn(f64) -> String,
     absent: &str,
-) -> Markup {
+) -> Html {
     let since_start = |points: &'_ [(i64, f64)]| {
         points[points.partition_point(|(time_ms, _)| *time_ms < span.start)..].to_vec()
     };
@@ -61,7 +61,7 @@ pub(crate) fn chart(
 }
 
 /// Draws the latest points beside a figure in a table, unless all are zero.
-pub(crate) fn sparkline(Series { points, .. }: &Series, figure: &str) -> Markup {
+pub(crate) fn sparkline(Series { points, .. }: &Series, figure: &str) -> Html {
     let points = &points[points.len().saturating_sub(SPARKLINE_POINTS_MAX)..];
     let span = points.first().map_or(0, |(first_ms, _)| *first_ms)
         ..points.last().map_or(0, |(last_ms, _)| *last_ms);
@@ -75,7 +75,7 @@ pub(crate) fn sparkline(Series { points, .. }: &Series, figure: &str) -> Markup 
     }
 }
 
-fn curve(placed: &[(f64, f64)]) -> Markup {
+fn curve(placed: &[(f64, f64)]) -> Html {
     let line = line(placed);
     let left = placed.first().map_or(100.0, |(x, _)| *x);
     let right = placed.last().map_or(100.0, |(x, _)| *x);

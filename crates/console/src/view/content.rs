@@ -2,7 +2,7 @@
 
 use klamm_filter::Json;
 use klamm_reader::{Column, Content, MASKED, Operation};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Tone, badge, json};
 use crate::limits::PREVIEW_BYTES;
@@ -11,12 +11,12 @@ use crate::text::{cut, hex};
 /// One field of one record.
 #[derive(Default)]
 pub(crate) struct Cell {
-    pub(crate) markup: Markup,
+    pub(crate) markup: Html,
     /// The class that colours and aligns it.
     pub(crate) kind: &'static str,
 }
 
-pub(crate) fn preview(content: &Content<'_>) -> Markup {
+pub(crate) fn preview(content: &Content<'_>) -> Html {
     html! {
         @match content {
             Content::Null => span.muted { "null" },
@@ -31,7 +31,7 @@ pub(crate) fn preview(content: &Content<'_>) -> Markup {
     }
 }
 
-pub(crate) fn operation(operation: Operation) -> Markup {
+pub(crate) fn operation(operation: Operation) -> Html {
     let tone = match operation {
         Operation::Insert => Tone::Good,
         Operation::Update => Tone::Warning,
@@ -71,6 +71,6 @@ impl Cell {
     }
 }
 
-fn line(text: &str) -> Markup {
+fn line(text: &str) -> Html {
     json::line(text, PREVIEW_BYTES).unwrap_or_else(|| html! { (cut(text, PREVIEW_BYTES)) })
 }

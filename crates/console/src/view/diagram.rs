@@ -1,6 +1,6 @@
 //! A directed graph in SVG, drawn from top to bottom in layers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::empty;
 use crate::limits::DIAGRAM_NODES_MAX;
@@ -45,7 +45,7 @@ impl Diagram {
         self.edges.push((from, to));
     }
 
-    pub(crate) fn draw(&self) -> Markup {
+    pub(crate) fn draw(&self) -> Html {
         if self.nodes.len() > DIAGRAM_NODES_MAX {
             return empty(
                 "The topology is too large to draw",

@@ -1,6 +1,6 @@
 //! The difference between two texts, line by line.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::limits::{DIFF_PAIRS_MAX, SCHEMA_LINES_MAX, SHOWN_BYTES_MAX};
 use crate::text::{cut, plural};
@@ -15,7 +15,7 @@ enum Change {
     Added,
 }
 
-pub(crate) fn diff(old: &str, new: &str) -> Markup {
+pub(crate) fn diff(old: &str, new: &str) -> Html {
     let lines = compare(&Vec::from_iter(old.lines()), &Vec::from_iter(new.lines()));
     let is_near_change = |at: &usize| {
         let around =

@@ -1,7 +1,7 @@
 //! A drawing in three columns: writers, topics and readers. The boxes are HTML and shrink with the screen; only
 //! the lines between them are SVG.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Tone;
 use crate::text::name;
@@ -19,7 +19,7 @@ pub(crate) struct Node {
     pub(crate) edges: Vec<(usize, f64)>,
 }
 
-pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Markup {
+pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Html {
     // A topic gets as many rows as it has neighbours on one side, so that these can lie beside it.
     // `places` has the writers and the readers, and `middle` the topics, each node with its row. A writer or reader
     // lies beside its first topic.
@@ -60,7 +60,7 @@ pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Marku
     }
 }
 
-fn column(places: &[(&Node, usize)]) -> Markup {
+fn column(places: &[(&Node, usize)]) -> Html {
     html! { div { @for (at, (node, row)) in places.iter().enumerate() {
         @for _ in at.checked_sub(1).map_or(0, |before| places[before].1 + 1)..*row { div {} }
         div {

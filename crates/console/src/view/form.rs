@@ -1,10 +1,10 @@
 //! Labelled form fields. Each shows the value that the request had for it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::address::Fields;
 
-pub(crate) fn input(fields: &Fields, name: &str, label: &str, hint: &str) -> Markup {
+pub(crate) fn input(fields: &Fields, name: &str, label: &str, hint: &str) -> Html {
     html! {
         label {
             (label) input name=(name) value=(fields.get(name)) placeholder=(hint) autocomplete="off"
@@ -14,7 +14,7 @@ pub(crate) fn input(fields: &Fields, name: &str, label: &str, hint: &str) -> Mar
 }
 
 /// Browsers drop the first line break of a text area, so one is added.
-pub(crate) fn area(fields: &Fields, name: &str, label: &str, hint: &str, rows: u8) -> Markup {
+pub(crate) fn area(fields: &Fields, name: &str, label: &str, hint: &str, rows: u8) -> Html {
     html! {
         label {
             (label) textarea name=(name) rows=(rows) placeholder=(hint) spellcheck="false" {
@@ -30,7 +30,7 @@ pub(crate) fn select<'o>(
     name: &str,
     label: &str,
     options: impl IntoIterator<Item = (&'o str, &'o str)>,
-) -> Markup {
+) -> Html {
     select_with(fields.get(name), name, label, options)
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn select_with<'o>(
     name: &str,
     label: &str,
     options: impl IntoIterator<Item = (&'o str, &'o str)>,
-) -> Markup {
+) -> Html {
     html! {
         label { (label) select name=(name) {
             @for (value, text) in options {
@@ -50,21 +50,21 @@ pub(crate) fn select_with<'o>(
     }
 }
 
-pub(crate) fn checkbox(fields: &Fields, name: &str, label: &str) -> Markup {
+pub(crate) fn checkbox(fields: &Fields, name: &str, label: &str) -> Html {
     html! { label.check { input type="checkbox" name=(name) checked[fields.has(name)]; (label) } }
 }
 
-pub(crate) fn hidden(name: &str, value: &str) -> Markup {
+pub(crate) fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
 /// The filter above a list, with further fields.
-pub(crate) fn filter(fields: &Fields, hint: &str, more: Markup) -> Markup {
+pub(crate) fn filter(fields: &Fields, hint: &str, more: Html) -> Html {
     html! { form.row role="search" { (input(fields, "q", "Filter", hint)) (more) button { "Apply" } } }
 }
 
 /// A button that asks before it posts `fields`. Popovers need no script; `id` must be unique on the page.
-pub(crate) fn confirm(id: &str, label: &str, question: &str, fields: Markup) -> Markup {
+pub(crate) fn confirm(id: &str, label: &str, question: &str, fields: Html) -> Html {
     confirm_to("", id, label, question, fields)
 }
 
@@ -74,8 +74,8 @@ pub(crate) fn confirm_to(
     id: &str,
     label: &str,
     question: &str,
-    fields: Markup,
-) -> Markup {
+    fields: Html,
+) -> Html {
     html! {
         button.danger.changes type="button" popovertarget=(id) { (label) "…" }
         div.card.padded id=(id) popover role="dialog" aria-label=(label) {
@@ -92,7 +92,7 @@ pub(crate) fn confirm_to(
 }
 
 /// A hidden field for texts that must come back exactly. Browsers rewrite line breaks in plain fields.
-pub(crate) fn exact(name: &str, texts: &[(&str, &str)]) -> Markup {
+pub(crate) fn exact(name: &str, texts: &[(&str, &str)]) -> Html {
     hidden(
         name,
         &form_urlencoded::Serializer::new(String::new())

@@ -1,7 +1,7 @@
 //! Indents and colours JSON. It works on the text, so long numbers and repeated names stay as they are.
 
 use klamm_formats::json::{Token, tokens};
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use crate::limits::SHOWN_BYTES_MAX;
 use crate::text::cut;
@@ -9,16 +9,16 @@ use crate::text::cut;
 const INDENT_LEVELS_MAX: usize = 16;
 
 /// `None` if the text is not a JSON object or array, or is too large to show whole.
-pub(crate) fn pretty(text: &str) -> Option<Markup> {
+pub(crate) fn pretty(text: &str) -> Option<Html> {
     lay_out(
         Some(text).filter(|text| text.trim().len() <= SHOWN_BYTES_MAX)?,
         paint,
     )
-    .map(PreEscaped)
+    .map(Html::from_already_escaped)
 }
 
 /// Colours the first bytes of a JSON object or array, on one line. `None` for any other text.
-pub(crate) fn line(text: &str, bytes_max: usize) -> Option<Markup> {
+pub(crate) fn line(text: &str, bytes_max: usize) -> Option<Html> {
     let text = Some(text.trim()).filter(|text| text.starts_with(['{', '[']))?;
 
     let mut out = String::new();
@@ -43,7 +43,7 @@ pub(crate) fn line(text: &str, bytes_max: usize) -> Option<Markup> {
         bytes += spelling.len();
         previous = Some(token);
     });
-    painted.ok().map(|()| PreEscaped(out))
+    painted.ok().map(|()| Html::from_already_escaped(out))
 }
 
 /// The lines of [`pretty`] as plain text, of any size.
@@ -94,8 +94,8 @@ fn class(token: Token) -> &'static str {
 
 fn paint(class: &str, token: &str) -> String {
     match class {
-        "" => html! { (token) }.0,
-        _ => html! { span.(class) { (token) } }.0,
+        "" => html! { (token) }.into_string(),
+        _ => html! { span.(class) { (token) } }.into_string(),
     }
 }
 
@@ -104,7 +104,11 @@ mod tests {
     use super::*;
 
     fn shown(json: &str) -> Option<String> {
-        let text: String = pretty(json)?.0.split(['<', '>']).step_by(2).collect();
+        let text: String = pretty(json)?
+            .into_string()
+            .split(['<', '>'])
+            .step_by(2)
+            .collect();
         Some(text.replace("&quot;", "\"").replace("&lt;", "<"))
     }
 
@@ -122,7 +126,7 @@ mod tests {
         let plain = |bytes_max| {
             let markup = line(r#"{"<b>": [1, "long text"], "z": {}}"#, bytes_max)
                 .unwrap()
-                .0;
+                .into_string();
             String::from_iter(markup.split(['<', '>']).step_by(2)).replace("&quot;", "'")
         };
         assert_eq!(plain(100), "{'&lt;b&gt;':[1,'long text'],'z':{}}");

@@ -1,8 +1,8 @@
 //! The frame around every page.
 
 use axum::http::StatusCode;
-use axum::response::Html;
-use maud::{DOCTYPE, Markup, html};
+use axum::response;
+use maud::{DOCTYPE, Html, html};
 
 use super::{Page, alert, assets};
 use crate::text::without_controls;
@@ -141,7 +141,7 @@ const CONFIRMATIONS: &[(&str, &str)] = &[
     ("requested", "Connect accepted the request."),
 ];
 
-pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
+pub(crate) fn full(visit: &Visit, page: &Page) -> response::Html<String> {
     let first = visit.path.first().map_or("", String::as_str);
     let tabs = TABS
         .iter()
@@ -215,7 +215,7 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
 }
 
 /// A page without navigation, which tells nothing about the cluster.
-pub(crate) fn bare(title: &str, content: Markup) -> Html<String> {
+pub(crate) fn bare(title: &str, content: Html) -> response::Html<String> {
     document(
         title,
         html! { body.bare { main.card.padded.stack { (brand()) h1 { (title) } (content) } } },
@@ -223,7 +223,7 @@ pub(crate) fn bare(title: &str, content: Markup) -> Html<String> {
 }
 
 /// Lets the visitor go to the same section of another cluster.
-pub(crate) fn clusters(console: &Console, section: &str) -> Markup {
+pub(crate) fn clusters(console: &Console, section: &str) -> Html {
     html! {
         @if let Some(own) = &console.name {
             details.clusters {
@@ -239,7 +239,7 @@ pub(crate) fn clusters(console: &Console, section: &str) -> Markup {
 }
 
 /// On a phone the menu is a popover, which needs no script. Wide screens always show it.
-fn navigation(visit: &Visit, current: Option<&str>, closed: &[&str]) -> Markup {
+fn navigation(visit: &Visit, current: Option<&str>, closed: &[&str]) -> Html {
     html! {
         header.side {
             (brand())
@@ -267,7 +267,7 @@ fn navigation(visit: &Visit, current: Option<&str>, closed: &[&str]) -> Markup {
     }
 }
 
-fn identity(visit: &Visit) -> Markup {
+fn identity(visit: &Visit) -> Html {
     html! {
         div.identity {
             @if let Some((host, port)) = visit.cluster.client.bootstrap_servers.first() { span { (host) ":" (port) } }
@@ -280,11 +280,11 @@ fn identity(visit: &Visit) -> Markup {
     }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { a.brand href="/" { img src=(assets::address("/icon.svg")) alt="" width="24" height="24"; "Klamm" } }
 }
 
-fn document(title: &str, body: Markup) -> Html<String> {
+fn document(title: &str, body: Html) -> response::Html<String> {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -298,5 +298,5 @@ fn document(title: &str, body: Markup) -> Html<String> {
             (body)
         }
     };
-    Html(without_controls(&page.0))
+    response::Html(without_controls(&page.into_string()))
 }

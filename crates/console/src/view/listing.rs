@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::table::{Column, PageOfRows, frame};
 use crate::visit::Visit;
@@ -35,7 +35,7 @@ pub(crate) struct Listing<'a, T> {
 struct ListedColumn<'a, T> {
     column: Column,
     order: Option<(&'static str, Of<'a, T, Key>)>,
-    cell: Of<'a, T, Markup>,
+    cell: Of<'a, T, Html>,
     is_minor: bool,
 }
 
@@ -68,12 +68,12 @@ impl<'a, T> Listing<'a, T> {
     }
 
     /// Adds a column that does not sort.
-    pub(crate) fn column<C: Render>(
+    pub(crate) fn column<C: ToHtml>(
         mut self,
         column: Column,
         cell: impl Fn(&'a T) -> C + 'a,
     ) -> Self {
-        let cell = Box::new(move |row| cell(row).render());
+        let cell = Box::new(move |row| cell(row).to_html());
         self.columns.push(ListedColumn {
             column,
             order: None,
@@ -104,7 +104,7 @@ impl<'a, T> Listing<'a, T> {
     }
 
     /// Renders the table with links to other pages, or `nothing` for an empty list.
-    pub(crate) fn or(mut self, nothing: Markup) -> Markup {
+    pub(crate) fn or(mut self, nothing: Html) -> Html {
         let field = if self.page_field == "page" {
             "sort".to_owned()
         } else {
@@ -160,7 +160,7 @@ impl<'a, T> Listing<'a, T> {
         Some(ascends)
     }
 
-    fn row(&self, row: &'a T) -> Markup {
+    fn row(&self, row: &'a T) -> Html {
         html! { tr { @for entry in &self.columns {
             @let (class, label) = entry.column.class_and_label();
             td.(class).minor[entry.is_minor] data-label=(label) { ((entry.cell)(row)) }

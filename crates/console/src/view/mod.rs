@@ -13,7 +13,7 @@ pub(crate) mod listing;
 pub(crate) mod table;
 pub(crate) mod time;
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use crate::address::path;
 use crate::problem::Problem;
@@ -23,11 +23,11 @@ use crate::text;
 pub(crate) struct Page {
     pub(crate) title: String,
     /// Buttons beside the title.
-    pub(crate) actions: Markup,
+    pub(crate) actions: Html,
     /// Facts and tabs below the title.
-    pub(crate) head: Markup,
+    pub(crate) head: Html,
     pub(crate) problem: Option<Problem>,
-    pub(crate) body: Markup,
+    pub(crate) body: Html,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ pub(crate) enum Tone {
 }
 
 impl Page {
-    pub(crate) fn new(title: &str, body: Markup) -> Self {
+    pub(crate) fn new(title: &str, body: Html) -> Self {
         Self {
             title: text::name(title),
             body,
@@ -57,28 +57,28 @@ impl Page {
         }
     }
 
-    pub(crate) fn actions(self, actions: Markup) -> Self {
+    pub(crate) fn actions(self, actions: Html) -> Self {
         Self { actions, ..self }
     }
 }
 
-impl Render for Tone {
-    fn render_to(&self, class: &mut String) {
-        class.push_str(["plain", "good", "warning", "bad"][*self as usize]);
+impl ToHtml for Tone {
+    fn append_html_to(&self, class: &mut Output) {
+        class.push(["plain", "good", "warning", "bad"][*self as usize]);
     }
 }
 
 /// Marks a part of a page that the script replaces after each sample. It must hold no form.
-pub(crate) fn live(id: &str, content: Markup) -> Markup {
+pub(crate) fn live(id: &str, content: Html) -> Html {
     html! { div.stack id=(id) data-live { (content) } }
 }
 
-pub(crate) fn section(title: &str, content: Markup) -> Markup {
+pub(crate) fn section(title: &str, content: Html) -> Html {
     html! { section { h2 { (title) } (content) } }
 }
 
 /// Links to the parts of one thing. Each tab is a segment below `base`, and its label.
-pub(crate) fn tabs(label: &str, base: &str, tabs: &[(&str, &str)], current: &str) -> Markup {
+pub(crate) fn tabs(label: &str, base: &str, tabs: &[(&str, &str)], current: &str) -> Html {
     html! {
         nav.tabs aria-label=(label) {
             @for (segment, label) in tabs {
@@ -89,33 +89,33 @@ pub(crate) fn tabs(label: &str, base: &str, tabs: &[(&str, &str)], current: &str
     }
 }
 
-pub(crate) fn alert(problem: &Problem) -> Markup {
+pub(crate) fn alert(problem: &Problem) -> Html {
     html! { p.notice.bad role="alert" { (problem.text) } }
 }
 
-pub(crate) fn empty(title: &str, advice: impl Render) -> Markup {
+pub(crate) fn empty(title: &str, advice: impl ToHtml) -> Html {
     html! { div.card.empty { strong { (title) } p { (advice) } } }
 }
 
-pub(crate) fn facts(facts: &[(&str, &dyn Render)]) -> Markup {
+pub(crate) fn facts(facts: &[(&str, &dyn ToHtml)]) -> Html {
     html! { dl.card.facts { @for (name, value) in facts { div { dt { (name) } dd { (value) } } } } }
 }
 
 /// Links to the page of a topic, group or other named thing.
-pub(crate) fn link(section: &str, name: &str) -> Markup {
+pub(crate) fn link(section: &str, name: &str) -> Html {
     html! { a href=(path(&[section, name])) { (text::name(name)) } }
 }
 
-pub(crate) fn broker_link(id: i32) -> Markup {
+pub(crate) fn broker_link(id: i32) -> Html {
     html! { a href={ "/brokers/" (id) } { "Broker " (id) } }
 }
 
-pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+pub(crate) fn badge(tone: Tone, text: &str) -> Html {
     html! { span.badge.(tone) { (text) } }
 }
 
 /// Shows the state of a group, a transaction or a connector.
-pub(crate) fn state(state: &str) -> Markup {
+pub(crate) fn state(state: &str) -> Html {
     let tone = match state {
         "Stable" | "RUNNING" | "CompleteCommit" => Tone::Good,
         "Empty" | "PAUSED" | "STOPPED" | "CompleteAbort" => Tone::Plain,

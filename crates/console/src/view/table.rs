@@ -1,6 +1,6 @@
 //! Tables and their pages. On a phone each row becomes a card, so every cell carries its column's label.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::empty;
 use crate::limits::PAGE_ROWS;
@@ -9,7 +9,7 @@ use crate::visit::Visit;
 
 /// Renders each value as a cell.
 macro_rules! cells {
-    ($($cell:expr),+ $(,)?) => { [$(maud::Render::render(&$cell)),+] };
+    ($($cell:expr),+ $(,)?) => { [$(maud::ToHtml::to_html(&$cell)),+] };
 }
 pub(crate) use cells;
 
@@ -45,8 +45,8 @@ impl Column {
 
 pub(crate) fn table<const N: usize>(
     columns: [Column; N],
-    rows: impl IntoIterator<Item = [Markup; N]>,
-) -> Markup {
+    rows: impl IntoIterator<Item = [Html; N]>,
+) -> Html {
     let heads = html! {
         @for (class, label) in columns.iter().map(|column| column.class_and_label()) { th.(class) scope="col" { (label) } }
     };
@@ -57,11 +57,11 @@ pub(crate) fn table<const N: usize>(
     )
 }
 
-pub(super) fn frame(heads: Markup, rows: Markup, has_cards: bool) -> Markup {
+pub(super) fn frame(heads: Html, rows: Html, has_cards: bool) -> Html {
     html! { div.card.scrolls { table.cards[has_cards] { thead { tr { (heads) } } tbody { (rows) } } } }
 }
 
-pub(crate) fn row(columns: &[Column], cells: &[Markup]) -> Markup {
+pub(crate) fn row(columns: &[Column], cells: &[Html]) -> Html {
     let cells = columns
         .iter()
         .map(|column| column.class_and_label())
@@ -96,13 +96,13 @@ impl<'a, T> PageOfRows<'a, T> {
     pub(crate) fn table<const N: usize>(
         &self,
         columns: [Column; N],
-        nothing: Markup,
-        cells: impl FnMut(&'a T) -> [Markup; N],
-    ) -> Markup {
+        nothing: Html,
+        cells: impl FnMut(&'a T) -> [Html; N],
+    ) -> Html {
         self.around(nothing, || table(columns, self.items.iter().map(cells)))
     }
 
-    pub(super) fn around(&self, nothing: Markup, table: impl FnOnce() -> Markup) -> Markup {
+    pub(super) fn around(&self, nothing: Html, table: impl FnOnce() -> Html) -> Html {
         match self.total {
             0 if self.visit.fields.has("q") => empty(
                 "Nothing matches the filter",
@@ -113,7 +113,7 @@ impl<'a, T> PageOfRows<'a, T> {
         }
     }
 
-    fn links(&self) -> Markup {
+    fn links(&self) -> Html {
         let before = (self.number - 1) * PAGE_ROWS;
         let link = |number: usize| self.visit.link(&[(self.field, &number.to_string())]);
         html! {

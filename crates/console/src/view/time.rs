@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 pub(crate) use klamm_operations::time::now_ms;
 use klamm_operations::time::parse_time;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::problem::{Problem, Result};
 use crate::text::{UNKNOWN, known};
@@ -18,12 +18,12 @@ pub(crate) fn clock(time_ms: i64) -> String {
 }
 
 /// Returns a date and time for a page.
-pub(crate) fn stamp(time_ms: i64) -> Markup {
+pub(crate) fn stamp(time_ms: i64) -> Html {
     html! { time datetime=[machine_readable(time_ms)] { (date_time(time_ms)) } }
 }
 
 /// Returns a time of day for a page.
-pub(crate) fn clock_stamp(time_ms: i64) -> Markup {
+pub(crate) fn clock_stamp(time_ms: i64) -> Html {
     html! { time datetime=[machine_readable(time_ms)] data-clock { (clock(time_ms)) } }
 }
 

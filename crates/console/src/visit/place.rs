@@ -124,7 +124,7 @@ mod tests {
         );
         let data = r#"<a href="/topics">"#;
         let page = |[own, other]: [&str; 2]| {
-            html! { a href=(own) title=(data) { (data) } a href=(other) {} a href="#top" {} input value="/etc"; }.0
+            html! { a href=(own) title=(data) { (data) } a href=(other) {} a href="#top" {} input value="/etc"; }.into_string()
         };
         assert_eq!(
             place.markup(&page(["/topics", "/clusters/us"])),

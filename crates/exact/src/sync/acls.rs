@@ -26,7 +26,7 @@ use crate::error::{Context, Error};
 impl Mirror {
     pub(crate) async fn follow_acls(&self) -> Infallible {
         let Some(interval) = self.flow.settings.acls_interval else {
-            return pending().await;
+            pending().await
         };
         loop {
             self.progress.note("copying ACLs", self.copy_acls().await);

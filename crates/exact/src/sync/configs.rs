@@ -62,7 +62,7 @@ fn keeps_less(wanted: &BTreeMap<String, String>, copy: &Configs) -> bool {
 impl Mirror {
     pub(crate) async fn follow_configs(&self) -> Infallible {
         let Some(interval) = self.flow.settings.configs_interval else {
-            return pending().await;
+            pending().await
         };
         loop {
             let copied = async {

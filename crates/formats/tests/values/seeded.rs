@@ -132,8 +132,8 @@ fn judge(
     reader: Option<&Value>,
     mut bytes: &[u8],
 ) -> apache_avro::AvroResult<String> {
-    let writer = Schema::parse(writer)?;
-    let reader = reader.map(Schema::parse).transpose()?;
+    let writer = Schema::parse(writer.clone())?;
+    let reader = reader.cloned().map(Schema::parse).transpose()?;
     let datums = GenericDatumReader::builder(&writer).maybe_reader_schema(reader.as_ref());
     Ok(outline(&datums.build()?.read_value(&mut bytes)?))
 }

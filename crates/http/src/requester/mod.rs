@@ -376,7 +376,8 @@ mod tests {
         let proxies = Arc::new(
             Matcher::builder()
                 .all(format!("http://u:p@{proxy}"))
-                .build(),
+                .build_strict()
+                .unwrap(),
         );
         let connector = Connector::new(
             Arc::new(tls::machine_config()),

@@ -36,8 +36,8 @@ impl AbortedTransaction {
             self.last_offset,
             self.last_stable_offset,
         ];
-        for (place, number) in bytes[2..].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_be_bytes());
+        for (place, number) in bytes[2..].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *place = number.to_be_bytes();
         }
         bytes
     }
@@ -364,7 +364,7 @@ impl TransactionIndex {
         }
 
         let mut checksums = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
-        for entry in bytes.chunks_exact(ENTRY_BYTES) {
+        for entry in bytes.as_chunks::<ENTRY_BYTES>().0 {
             extend_checksums(&mut checksums, entry);
         }
         let is_sealed = seal.count == 0 || checksums.get(seal.count - 1) == Some(&seal.crc);
@@ -396,14 +396,14 @@ pub fn read_transaction_index(file: &dyn File) -> io::Result<Vec<AbortedTransact
 
 /// `first` is the number of the first entry in its file.
 fn parse_entries(bytes: &[u8], first: usize) -> io::Result<Vec<AbortedTransaction>> {
-    let entry = |(number, bytes)| {
+    let entry = |(number, bytes): (usize, &[u8; ENTRY_BYTES])| {
         AbortedTransaction::from_bytes(bytes).ok_or_else(|| {
             let what = format!("entry {number} is not a valid aborted transaction");
             io::Error::new(io::ErrorKind::InvalidData, what)
         })
     };
     (first..)
-        .zip(bytes.chunks_exact(ENTRY_BYTES))
+        .zip(bytes.as_chunks::<ENTRY_BYTES>().0)
         .map(entry)
         .collect()
 }

@@ -67,7 +67,7 @@ impl Port {
 
         let handler: klamm_http::server::Handler =
             Arc::new(move |request| Box::pin(api.clone().respond(request)));
-        Ok(klamm_http::server::serve(socket, None, handler).await)
+        klamm_http::server::serve(socket, None, handler).await
     }
 }
 

@@ -57,7 +57,7 @@ impl FlushState {
             })
         };
         self.phase
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, next)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, next)
             == Ok(IDLE)
     }
 

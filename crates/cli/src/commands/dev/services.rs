@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
+use futures_util::future::OptionFuture;
 use klamm_broker::schemas::SchemasSlot;
 use klamm_client::{Admin, AdminConfig, ClientConfig};
 use klamm_connect::Worker;
@@ -186,10 +187,10 @@ impl Dev {
         tokio::select! {
             topic = topics.deletion(&present) => Ok(topic),
             failed = console.serve() => match failed.context(|| "cannot start the console".to_owned())? {},
-            Some(never) = async { Some(catalog?.await) } => match never {},
+            Some(never) = OptionFuture::from(catalog) => match never {},
             // The registry may notice the loss of its topic first.
             error = registry.failed() => topics.deleted(&present).await.ok_or_else(|| Failure::new(error.to_string())),
-            Some(never) = async { Some(sample?.run().await) } => match never {},
+            Some(never) = OptionFuture::from(sample.map(Sample::run)) => match never {},
         }
     }
 

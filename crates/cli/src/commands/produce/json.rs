@@ -203,9 +203,10 @@ fn take_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, JsonError> {
     let list: Result<Vec<&RawValue>, _> = serde_json::from_str(headers.get());
     let list = list.map_err(|_| wrong("headers", "a list or an object", headers))?;
     if list.len().is_multiple_of(2) && list.iter().step_by(2).all(|name| text_of(name).is_some()) {
-        let pairs = list.chunks_exact(2);
+        let (pairs, _) = list.as_chunks();
         return pairs
-            .map(|pair| header_of_pair((text_of(pair[0]).unwrap_or_default(), pair[1])))
+            .iter()
+            .map(|&[name, value]| header_of_pair((text_of(name).unwrap_or_default(), value)))
             .collect();
     }
     list.into_iter().map(header_of_object).collect()

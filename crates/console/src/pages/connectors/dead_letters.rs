@@ -1,7 +1,7 @@
 //! A sink's own dead letters, in the topic that its settings name.
 
 use klamm_client::AclOperation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use super::Connector;
@@ -13,7 +13,7 @@ use crate::view::{empty, link};
 
 const CONTEXT: &str = "errors.deadletterqueue.context.headers.enable";
 
-pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
+pub(super) async fn show(connector: &Connector<'_>) -> Result<Html> {
     let visit = connector.visit;
     let name = text(&connector.config[DEAD_LETTERS]).trim();
     if name.is_empty() {

@@ -4,7 +4,7 @@
 //! the audit line of a change.
 
 use klamm_client::AclOperation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -203,12 +203,7 @@ pub(super) fn short_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
 
-fn verdict(
-    fields: &[Field<'_>],
-    validation: &Value,
-    is_thorough: bool,
-    secrets: &Secrets,
-) -> Markup {
+fn verdict(fields: &[Field<'_>], validation: &Value, is_thorough: bool, secrets: &Secrets) -> Html {
     let wrong: Vec<_> = fields
         .iter()
         .filter(|field| !field.errors.is_empty())
@@ -234,7 +229,7 @@ fn verdict(
     }
 }
 
-fn settings_form(draft: &Draft, fields: &[Field<'_>], verdict: Markup) -> Markup {
+fn settings_form(draft: &Draft, fields: &[Field<'_>], verdict: Html) -> Html {
     let (own, back) = match &draft.name {
         Some(name) => (
             path(&["connectors", name, "edit"]),

@@ -1,7 +1,7 @@
 //! The fields of a connector's form, made from the definitions and findings of Connect's validation.
 
 use klamm_connect_api::unstable::INVALID_VALUE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::draft::{CLASS, Draft, PREFIX};
@@ -100,7 +100,7 @@ pub(super) fn fields<'a>(
 }
 
 /// The important settings come first. Each other group is folded unless it has a value or an error.
-pub(super) fn groups(fields: &[Field<'_>]) -> Markup {
+pub(super) fn groups(fields: &[Field<'_>]) -> Html {
     let mut names = vec![MAIN];
     for field in fields.iter().filter(|field| field.is_shown) {
         if !names.contains(&field.group()) {
@@ -139,7 +139,7 @@ impl Field<'_> {
         }
     }
 
-    fn markup(&self) -> Markup {
+    fn markup(&self) -> Html {
         html! {
             div.setting data-setting=(self.name) {
                 label {
@@ -155,7 +155,7 @@ impl Field<'_> {
         }
     }
 
-    fn input(&self) -> Markup {
+    fn input(&self) -> Html {
         let name = format!("{PREFIX}{}", self.name);
         let kind = text(&self.definition["type"]);
         // Connect reports the default of a password as `HIDDEN`, which is no useful hint.

@@ -19,7 +19,7 @@ mod systems;
 
 use klamm_client::{AclOperation, TopicPartition};
 use klamm_connect_api::unstable::failed_record;
-use maud::{Markup, html};
+use maud::{Html, html};
 use reqwest::Method;
 use serde_json::Value;
 
@@ -287,7 +287,7 @@ impl<'a> Connector<'a> {
         Ok(!sight.hidden().is_empty())
     }
 
-    async fn overview(&self, may_control: bool) -> Result<Markup> {
+    async fn overview(&self, may_control: bool) -> Result<Html> {
         let status = &self.status;
         let tasks = Listing::new(self.visit, items(&status["tasks"]))
             .column(Short("Task"), |task| format!("Task {}", task["id"]))
@@ -357,7 +357,7 @@ impl<'a> Connector<'a> {
 
     /// Renders the errors and warnings. `mask` has the rules that hide fields of the connector's records from this
     /// visitor, and any such rule hides the messages whole. An ACL on the rule's resource, a topic name, lifts it.
-    fn errors(&self, mask: &Mask) -> Markup {
+    fn errors(&self, mask: &Mask) -> Html {
         // A source that does not name its topics falls under all rules, so naming them may help too.
         let other_way = if self.is_sink() || self.config[TOPIC_SCOPE].is_string() {
             String::new()
@@ -424,12 +424,12 @@ fn controls(status: &Value) -> Vec<(&'static str, &'static str)> {
         .collect()
 }
 
-fn overall_state(status: &Value) -> Markup {
+fn overall_state(status: &Value) -> Html {
     state(tone_and_state(status))
 }
 
 /// Only the exception gets a badge.
-fn state((tone, name): (Tone, String)) -> Markup {
+fn state((tone, name): (Tone, String)) -> Html {
     if name == "Running" {
         html! { (name) }
     } else {

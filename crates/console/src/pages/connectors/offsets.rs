@@ -4,7 +4,7 @@
 //! change.
 
 use klamm_client::{AclOperation, OffsetSpec, TopicPartition};
-use maud::{Markup, html};
+use maud::{Html, html};
 use reqwest::Method;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ use crate::visit::Visit;
 
 const CELL_BYTES_MAX: usize = 4000;
 
-pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
+pub(super) async fn show(connector: &Connector<'_>) -> Result<Html> {
     if !connector.is_sink() && connector.are_offsets_masked().await? {
         return Ok(empty(
             MASKED,
@@ -150,9 +150,9 @@ async fn stored(connector: &Connector<'_>) -> Result<Vec<Value>> {
 async fn sink_table(
     connector: &Connector<'_>,
     page: &PageOfRows<'_, Value>,
-    nothing: Markup,
+    nothing: Html,
     is_stopped: bool,
-) -> Markup {
+) -> Html {
     let partitions: Vec<_> = page.items.iter().map(partition_of).collect();
     // The lag is unknown to a visitor who may not describe the topics.
     let ends = list_offsets(
@@ -177,7 +177,7 @@ async fn sink_table(
     })
 }
 
-fn editor(stored: &Value, is_offered: bool, field: Markup) -> Markup {
+fn editor(stored: &Value, is_offered: bool, field: Html) -> Html {
     let id = fingerprint(&stored["partition"]);
     let question =
         "The connector will resume from this offset, skipping or repeating the records in between.";

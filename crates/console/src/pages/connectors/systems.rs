@@ -3,7 +3,7 @@
 //! Several classes reach the same system, since Klamm also takes the settings of other makers'
 //! connectors. A card shows the usual ones, and folds the others.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::descriptions::description;
@@ -96,7 +96,7 @@ const SYSTEMS: [System; 12] = [
 ];
 
 /// `listed` is Connect's list of plug-ins. A class of no known system has a card of its own.
-pub(super) fn cards(listed: &[Value]) -> Markup {
+pub(super) fn cards(listed: &[Value]) -> Html {
     let mut plugins: Vec<_> = listed
         .iter()
         .filter(|plugin| matches!(text(&plugin["type"]), "source" | "sink"))
@@ -130,7 +130,7 @@ pub(super) fn cards(listed: &[Value]) -> Markup {
     }
 }
 
-fn card(name: &str, usual: &[Plugin<'_>], others: &[Plugin<'_>]) -> Markup {
+fn card(name: &str, usual: &[Plugin<'_>], others: &[Plugin<'_>]) -> Html {
     // Kafka's own worker has none of Klamm's classes.
     let (shown, folded) = if usual.is_empty() {
         (others, usual)
@@ -153,7 +153,7 @@ fn card(name: &str, usual: &[Plugin<'_>], others: &[Plugin<'_>]) -> Markup {
     }
 }
 
-fn choice(plugin: Plugin<'_>) -> Markup {
+fn choice(plugin: Plugin<'_>) -> Html {
     html! {
         a href={ "/new-connector" (Fields::default().query_with(&[("class", plugin.class)])) } {
             strong { (if plugin.is_sink { "Write from topics" } else { "Read into topics" }) }

@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use futures_util::{StreamExt, stream};
 use klamm_client::AclOperation;
 use klamm_serdes::{Client, Error, Schema, SchemaId, SchemaType};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -33,7 +33,7 @@ struct Registry(Client);
 
 /// A schema as the produce form shows it.
 pub(super) struct Template {
-    pub(super) schema: Markup,
+    pub(super) schema: Html,
     /// A value that has its form.
     pub(super) example: Option<Value>,
 }
@@ -124,7 +124,7 @@ pub(super) async fn guarded_subjects(visit: &Visit) -> Result<Option<Vec<String>
 
 /// Names the schema of a key or value, with a link to its version. `expected` is the usual subject, which is
 /// preferred if several have the schema.
-pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Markup {
+pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Html {
     let versions = async {
         let registry = Registry(visit.registry()?);
         // Versions are listed by a schema's number, so a GUID is translated first.
@@ -304,7 +304,7 @@ fn compared(schema: &Schema) -> String {
         .collect()
 }
 
-fn version_link(subject: &str, version: impl std::fmt::Display) -> Markup {
+fn version_link(subject: &str, version: impl std::fmt::Display) -> Html {
     let version = version.to_string();
     html! { a href={ (path(&["schemas", subject])) "?version=" (version) } { (text::name(subject)) ", version " (version) } }
 }

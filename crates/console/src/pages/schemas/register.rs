@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use klamm_client::AclOperation;
 use klamm_serdes::{Reference, Schema, SchemaType};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::{Registry, compared, laid_out, schema, version_link};
@@ -95,7 +95,7 @@ pub(super) fn line(reference: &Reference) -> String {
     )
 }
 
-async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
+async fn verdict(visit: &Visit, registry: &Registry) -> Result<Html> {
     let subject = visit.fields.required("subject")?;
     let new = posted(&visit.fields)?;
     let path = ["compatibility", "subjects", subject, "versions"];
@@ -208,7 +208,7 @@ fn posted(fields: &Fields) -> Result<Schema> {
     })
 }
 
-fn page(fields: &Fields, verdict: Markup) -> Page {
+fn page(fields: &Fields, verdict: Html) -> Page {
     let body = html! {
         (verdict)
         form.card.padded.stack method="post" action="/new-schema" {

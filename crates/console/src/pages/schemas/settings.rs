@@ -1,7 +1,7 @@
 //! Compatibility and mode, of one subject or of the whole registry, and the deletion of a subject.
 
 use klamm_client::AclOperation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::Registry;
@@ -58,7 +58,7 @@ pub(super) async fn forms(
     visit: &Visit,
     registry: &Registry,
     subject: Option<&str>,
-) -> Result<Markup> {
+) -> Result<Html> {
     let (config, has_config) = read(registry, "config", subject).await?;
     let (mode, has_mode) = read(registry, "mode", subject).await?;
     // Settings that the form cannot change are only listed.
@@ -183,7 +183,7 @@ fn chosen<'v>(visit: &'v Visit, field: &'static str, choices: &[(&str, &str)]) -
     known.ok_or_else(|| Problem::invalid(format!("Choose a {field}.")))
 }
 
-fn choices(field: &str, choices: &[(&str, &str)], current: &str) -> Markup {
+fn choices(field: &str, choices: &[(&str, &str)], current: &str) -> Html {
     html! {
         div.choices role="radiogroup" aria-label=(field) {
             @if choices.iter().all(|(name, _)| *name != current) { p { "It is " strong { (current) } " now." } }

@@ -2,7 +2,7 @@
 
 use klamm_client::AclOperation;
 use klamm_serdes::Schema;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::{Registry, compared, format_name, laid_out, schema, settings, users, version_link};
@@ -121,7 +121,7 @@ impl Subject<'_> {
             .await
     }
 
-    async fn version(&self) -> Result<Markup> {
+    async fn version(&self) -> Result<Html> {
         let Some(number) = self.chosen("version")? else {
             return Ok(empty(
                 "All versions are deleted",
@@ -138,12 +138,12 @@ impl Subject<'_> {
         let id = version["id"].to_string();
         let shown_number =
             html! { (number) @if !is_live { " " (badge(Tone::Warning, "Deleted")) } };
-        let mut known: Vec<(&str, &dyn maud::Render)> =
+        let mut known: Vec<(&str, &dyn maud::ToHtml)> =
             vec![("Version", &shown_number), ("Id", &id), ("Format", &format)];
         known.extend(
             registered
                 .iter()
-                .map(|time| ("Registered (UTC)", time as &dyn maud::Render)),
+                .map(|time| ("Registered (UTC)", time as &dyn maud::ToHtml)),
         );
 
         let question = format!(
@@ -165,7 +165,7 @@ impl Subject<'_> {
     }
 
     /// Links to a page of versions around the chosen one.
-    fn choices(&self, chosen: i64) -> Markup {
+    fn choices(&self, chosen: i64) -> Html {
         let at = self.versions.partition_point(|version| *version < chosen);
         let near = &self.versions
             [at.saturating_sub(PAGE_ROWS / 2)..self.versions.len().min(at + PAGE_ROWS / 2)];
@@ -179,7 +179,7 @@ impl Subject<'_> {
         }
     }
 
-    fn references(&self, schema: &Schema) -> Markup {
+    fn references(&self, schema: &Schema) -> Html {
         // A reference without a context means that of its subject.
         let context = self
             .name
@@ -207,7 +207,7 @@ impl Subject<'_> {
     }
 
     /// Compares the versions `from` and `to` of the address; by default the latest with the one before it.
-    async fn changes(&self) -> Result<Markup> {
+    async fn changes(&self) -> Result<Html> {
         let to = self.chosen("to")?;
         let before = self
             .versions
@@ -244,7 +244,7 @@ impl Subject<'_> {
     }
 }
 
-fn text(schema: &Schema) -> Markup {
+fn text(schema: &Schema) -> Html {
     let plain = || html! { (cut(&laid_out(schema), 8 * SHOWN_BYTES_MAX)) };
     html! { pre.card.whole { "\n" (json::pretty(&schema.text).unwrap_or_else(plain)) } }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_client::AclOperation;
-use maud::{Markup, html};
+use maud::{Html, html};
 use reqwest::Method;
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ use crate::view::table::{cells, table};
 use crate::view::{empty, link, section};
 use crate::visit::Visit;
 
-pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
+pub(super) async fn show(subject: &Subject<'_>) -> Result<Html> {
     let topics = topics(subject).await?;
     // The sample is the console's latest periodic reading of the cluster. A group reads a topic if it has a lag on
     // it there.
@@ -187,7 +187,7 @@ async fn referrers(subject: &Subject<'_>) -> Result<(BTreeSet<(i64, String, i64)
     Ok((found, versions.len().max(ids.len()) <= PAGE_ROWS))
 }
 
-fn links(section: &str, names: Vec<&str>) -> Markup {
+fn links(section: &str, names: Vec<&str>) -> Html {
     html! {
         @if names.is_empty() { span.muted { "none" } }
         @for (index, name) in names.iter().enumerate().take(PAGE_ROWS) { @if index > 0 { ", " } (link(section, name)) }

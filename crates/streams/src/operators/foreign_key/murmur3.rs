@@ -30,8 +30,8 @@ fn little_endian(bytes: &[u8]) -> u64 {
 pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
     let mut h1 = SEED;
     let mut h2 = SEED;
-    let mut blocks = data.chunks_exact(16);
-    for block in &mut blocks {
+    let (blocks, rest) = data.as_chunks::<16>();
+    for block in blocks {
         h1 ^= mix_first(little_endian(&block[..8]));
         h1 = h1
             .rotate_left(27)
@@ -47,7 +47,6 @@ pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
     }
 
     // A missing half reads as zero and mixes to zero, so the tail needs no cases by its length.
-    let rest = blocks.remainder();
     let (low, high) = rest.split_at(rest.len().min(8));
     h1 ^= mix_first(little_endian(low));
     h2 ^= mix_second(little_endian(high));
