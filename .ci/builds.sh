@@ -53,8 +53,8 @@ fetch_broker_jars() {
 
 # Sets `rust_src` to the sources of the standard library, for targets that are not installed.
 fetch_rust_src() {
-  rust_src=$tools/rust-src/lib/rustlib/src/rust/library
-  [[ -d $rust_src ]] || micromamba create -q -y -p "$tools/rust-src" -c conda-forge --no-deps "rust-src=$(rustc -V | cut -d' ' -f2)"
+  rust_src=$(rustc --print sysroot)/lib/rustlib/src/rust/library
+  [[ -d $rust_src ]] || rustup component add rust-src
 }
 
 # The scripts fetch PostgreSQL 18, MySQL, Kafka's worker and Debezium themselves.

@@ -115,7 +115,7 @@ join_jobs() {
 debian() {
   local package missing=()
   for package; do
-    dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q ' installed$' || missing+=("$package")
+    [[ $(dpkg-query -W -f '${Status}' "$package" 2>/dev/null) == *' installed' ]] || missing+=("$package")
   done
   ((${#missing[@]})) || return 0
   if ((EUID == 0)); then

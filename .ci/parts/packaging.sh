@@ -7,7 +7,7 @@ source .ci/builds.sh
 # It builds that binary unless KLAMM_BINARY is static.
 release_artifacts() {
   [[ -z ${artifacts:=${KLAMM_ARTIFACTS:-}} ]] || return 0
-  local llvm flags=()
+  local flags=()
   artifacts=$CARGO_TARGET_DIR/dist
   # Parts share no variables, so a file says that an earlier part of this run has made them.
   [[ ! -e ${this_run:?}/artifacts ]] || return 0
@@ -23,10 +23,8 @@ release_artifacts() {
     fetch_rust_src
     flags=(--rust-src "$rust_src")
   fi
-  llvm=$(rustc -vV | sed -n 's/^LLVM version: //p')
-  [[ -x $(rustc --print target-libdir)/../bin/llvm-profdata || -d $tools/llvm-$llvm ]] ||
-    micromamba create -q -y -p "$tools/llvm-$llvm" -c conda-forge "llvm-tools=$llvm"
-  PATH=$PATH:$tools/llvm-$llvm/bin step deploy/release.py --arch "$(uname -m)" --out "$artifacts" "${flags[@]}"
+  [[ -x $(rustc --print target-libdir)/../bin/llvm-profdata ]] || rustup component add llvm-tools
+  step deploy/release.py --arch "$(uname -m)" --out "$artifacts" "${flags[@]}"
   touch "${this_run:?}/artifacts"
 }
 

@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # .ci/run installs Debian's packages.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests of a full disk mount a small volume. An init process reaps the servers that tests kill.
       options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined
     timeout-minutes: 45

@@ -16,7 +16,7 @@ concurrency: long
 jobs:
   advisories:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     permissions:
       contents: read
     timeout-minutes: 20
@@ -30,7 +30,7 @@ jobs:
   oldest:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Some parts make network namespaces, loop devices and containers of their own.
       options: --init --privileged
     timeout-minutes: 360

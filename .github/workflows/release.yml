@@ -19,12 +19,14 @@ jobs:
   linux:
     runs-on: ubuntu-24.04
     # The image's shell comes from the builder's packages, and Debian's mirrors have them for both processors.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update && apt-get install -y --no-install-recommends python3-venv rpm
+      - uses: ./.github/actions/prepare
+        with:
+          cache: release
+      - run: apt-get install -y --no-install-recommends rpm
       - run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
       - run: rustup component add llvm-tools
       - run: deploy/release.py
@@ -39,7 +41,10 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: deploy/release.py --native archive wheel npm
       - uses: actions/upload-artifact@v4
         with:

@@ -15,11 +15,11 @@ class File:
     owner: int = 0
 
     @staticmethod
-    def of_text(text: str) -> "File":
+    def of_text(text: str) -> File:
         return File(text.encode())
 
     @staticmethod
-    def of_path(path: Path) -> "File":
+    def of_path(path: Path) -> File:
         return File(path.read_bytes())
 
 

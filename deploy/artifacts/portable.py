@@ -47,7 +47,7 @@ def wheel(release: Release, binary: Binary) -> Path:
     description: Tree = {
         "METADATA": File.of_text(
             f"Metadata-Version: 2.1\nName: klamm\nVersion: {release.version}\nSummary: {SUMMARY}\n"
-            "License: Apache-2.0\nClassifier: Framework :: Pytest\nRequires-Python: >=3.10\n"
+            "License: Apache-2.0\nClassifier: Framework :: Pytest\nRequires-Python: >=3.14\n"
         ),
         "WHEEL": File.of_text(f"Wheel-Version: 1.0\nGenerator: klamm\nRoot-Is-Purelib: false\n{tags}"),
         "entry_points.txt": File.of_text(

@@ -48,7 +48,7 @@ class Binary:
     is_static: bool
 
     @staticmethod
-    def read(path: Path) -> "Binary":
+    def read(path: Path) -> Binary:
         with path.open("rb") as file:
             head = file.read(4096).ljust(4096, b"\0")
         if head.startswith(b"\x7fELF\x02\x01") and (machine := ELF_MACHINES.get(int.from_bytes(head[18:20], "little"))):
@@ -61,7 +61,7 @@ class Binary:
         raise Failure(f"{path} is no program for Linux or macOS on x86_64 or aarch64")
 
     @staticmethod
-    def stripped(path: Path, folder: Path) -> "Binary":
+    def stripped(path: Path, folder: Path) -> Binary:
         """Returns a copy without symbols. A binary of another processor is copied as it is."""
         is_native = Binary.read(path).is_native
         folder.mkdir()

@@ -12,11 +12,21 @@ runs:
     - shell: bash
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
-        apt-get update && apt-get install -y --no-install-recommends python3-venv zstd
+        apt-get update && apt-get install -y --no-install-recommends zstd
         rustup component add clippy rustfmt
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    # Debian's own versions of these are too old.
+    - shell: bash
+      run: |
+        micromamba create -q -y -p /opt/languages -c conda-forge \
+          "python=$(cat .python-version)" openjdk=25 maven nodejs=26
+        echo /opt/languages/bin >>"$GITHUB_PATH"
+    - uses: actions/setup-go@v6
+      with:
+        go-version: '1.27'
+        cache: false
     # Keeps the downloaded and compiled dependencies, and none of Klamm's own crates. `.ci/long workspace/fresh-clone` proves that the
     # build needs no cache.
     - uses: Swatinem/rust-cache@v2

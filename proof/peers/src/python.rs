@@ -8,8 +8,8 @@ use super::{fetch_step, lock};
 
 /// All are installed at once: a later run of pip could replace a package that a script is using.
 const PACKAGES: [&str; 2] = [
-    "confluent-kafka[avro,json,protobuf]==2.16.1",
-    "opentelemetry-proto~=1.30",
+    "confluent-kafka[avro,json,protobuf]==2.16.2",
+    "opentelemetry-proto~=1.46",
 ];
 
 /// Returns the environment's Python. The environment is made first unless it has these packages.

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache, wraps
-from typing import Any, TypeVar
+from typing import Any
 
 from confluent_kafka import Producer
 
@@ -127,10 +127,7 @@ class Case(case.Case):
         self.assertEqual(self.prometheus.failed_rules(), {})
 
 
-Subclass = TypeVar("Subclass", bound=Case)
-
-
-def provokes(**alerts: str | None) -> Callable[[Callable[[Subclass], None]], Callable[[Subclass], None]]:
+def provokes[Subclass: Case](**alerts: str | None) -> Callable[[Callable[[Subclass], None]], Callable[[Subclass], None]]:
     """Declares a test's alerts, each with its doctor check. The test fails unless `cause_of` has seen each fire."""
     PROVOKED.update(alerts)
 

@@ -5,7 +5,6 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from bson import Binary, Decimal128, Int64, ObjectId
 
@@ -72,14 +71,12 @@ MYSQL_TYPES = {
 # More rows than one query of a comparison reads.
 MANY_ROWS = 20_050
 
-S = TypeVar("S", bound=Server)
-
 
 class Verified(Case):
     def copy(self, name: str, source: str, *targets: str) -> Copy:
         return Copy(self.broker, self.worker, name, "--from", source, *(f"--to={target}" for target in targets))
 
-    def server(self, server: S) -> S:
+    def server[S: Server](self, server: S) -> S:
         self.addCleanup(server.kill)
         return server
 

@@ -126,7 +126,7 @@ class Certificate:
     def subject(self) -> bytes:
         return name(self.organisation, self.common_name)
 
-    def encode(self, key: Key, issuer: "Certificate", issuer_key: Key) -> bytes:
+    def encode(self, key: Key, issuer: Certificate, issuer_key: Key) -> bytes:
         respelled = name(issuer.organisation.upper(), issuer.common_name.upper(), PRINTABLE)
         # OpenSSL needs them to tell the keys of one authority apart.
         key_ids = {SUBJECT_KEY_ID: value(0x04, key.id), AUTHORITY_KEY_ID: sequence(value(0x80, issuer_key.id))}

@@ -68,7 +68,7 @@ class Kubelet:
                     self.pods[uid].is_deleted.set()
             self.route(self.plane.get(f"{self.api}/services")["items"])
 
-    def running(self) -> "dict[str, Pod]":
+    def running(self) -> dict[str, Pod]:
         return {pod.name: pod for pod in list(self.pods.values()) if pod.thread.is_alive()}
 
     def route(self, services: list[Item]) -> None:
@@ -279,7 +279,7 @@ class Probe:
         self.due, self.failures = time.monotonic() + delay, 0
         self.has_passed, self.has_failed = spec is None, False
 
-    def look(self) -> "Probe":
+    def look(self) -> Probe:
         if self.spec and time.monotonic() >= self.due and self.pid_file.exists():
             self.failures = 0 if self.passes(self.spec) else self.failures + 1
             self.has_passed |= self.failures == 0

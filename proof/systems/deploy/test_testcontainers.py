@@ -34,7 +34,7 @@ BUILT = TOOLS / "testcontainers"
 PROGRAMS = {
     "go": [BUILT / "go/start", IMAGE],
     "java": ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{BUILT}/java:{BUILT}/java/lib/*", "Start", IMAGE],
-    "node": [TOOLS / "node22/bin/node", BUILT / "node/start.mjs", IMAGE],
+    "node": ["node", BUILT / "node/start.mjs", IMAGE],
     "python": ["env", f"PYTHONPATH={BUILT}/python/lib", sys.executable, BUILT / "python/start.py", IMAGE],
     "rust": [BUILT / "rust/start", TAG],
 }

@@ -29,7 +29,7 @@ class Row:
     time_ms: int
 
     @staticmethod
-    def parse(key: str, value: str, time_ms: int) -> tuple[str, "Row"]:
+    def parse(key: str, value: str, time_ms: int) -> tuple[str, Row]:
         """Returns the operator's name and the row of an output record."""
         operator, plain_key, *window = key.split()
         return operator, Row(plain_key, tuple(map(int, window)), tuple(value.split("+") if value else ()), time_ms)

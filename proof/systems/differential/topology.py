@@ -20,8 +20,8 @@ STATEFUL = (*WINDOWS, *STREAM_JOINS, "lookup")
 class Operator:
     # One of STATEFUL, or source, filter, branch, merge, rekey or repartition.
     kind: str
-    input: "Operator | None" = None
-    other: "Operator | None" = None
+    input: Operator | None = None
+    other: Operator | None = None
     name: str = ""
     # The record types that a filter or branch keeps.
     types: str = ""
@@ -42,7 +42,7 @@ class Operator:
         values = {field.name: getattr(self, field.name) for field in fields(self)}
         return " ".join(f"{name}={getattr(value, 'name', value)}" for name, value in values.items() if value)
 
-    def parents(self) -> list["Operator"]:
+    def parents(self) -> list[Operator]:
         return [parent for parent in (self.input, self.other) if parent]
 
     def follows(self, *kinds: str) -> bool:

@@ -16,7 +16,7 @@ OUTSIDE = "10.0.0.100"
 
 
 @contextmanager
-def process(command: list[Any], **options: Any) -> Iterator["subprocess.Popen[bytes]"]:
+def process(command: list[Any], **options: Any) -> Iterator[subprocess.Popen[bytes]]:
     child = subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, **options)
     try:
         yield child

@@ -2,16 +2,13 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # The limits only end a test that hangs. They are generous, because a busy machine must not fail a test.
 PATIENCE_SECONDS = 90
 SHOWN_CHARACTERS_MAX = 3000
 
 
-def until(
+def until[T](
     read: Callable[[], T],
     is_right: Callable[[T], object] = bool,
     seconds: float = PATIENCE_SECONDS,

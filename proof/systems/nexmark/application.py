@@ -46,7 +46,7 @@ class Usage:
     peak_mib: float
 
     @staticmethod
-    def of(process: Process) -> "Usage":
+    def of(process: Process) -> Usage:
         folder = Path(f"/proc/{process.pid}")
         ticks = cpu_ticks((folder / "stat").read_text())
         for thread in (folder / "task").iterdir():
@@ -61,7 +61,7 @@ class Usage:
         peak_kib = int((folder / "status").read_text().partition("VmHWM:")[2].split()[0])
         return Usage(time.monotonic(), ticks / os.sysconf("SC_CLK_TCK"), peak_kib / 1024)
 
-    def since(self, before: "Usage") -> "Usage":
+    def since(self, before: Usage) -> Usage:
         return Usage(self.wall_seconds - before.wall_seconds, self.cpu_seconds - before.cpu_seconds, self.peak_mib)
 
 

@@ -151,7 +151,7 @@ class RegistryLogin(Rotation):
 class TokenEndpoint(BaseHTTPRequestHandler):
     """An OpenID provider that rejects every code, and reports the client secret that it has got."""
 
-    server: "Provider"
+    server: Provider
 
     def do_GET(self) -> None:
         paths = {"authorization_endpoint": "authorize", "token_endpoint": "token", "jwks_uri": "keys"}

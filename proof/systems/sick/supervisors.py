@@ -32,7 +32,7 @@ class Probe:
     failure_threshold: int
 
     @staticmethod
-    def of_chart(name: str) -> "Probe":
+    def of_chart(name: str) -> Probe:
         template = (ROOT / "deploy/chart/templates/nodes.yaml").read_text()
         ((_, block),) = re.findall(rf"^( +){name}:\n((?:\1 .*\n)+)", template, re.MULTILINE)
         spec = yaml.safe_load(textwrap.dedent(block))

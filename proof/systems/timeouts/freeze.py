@@ -84,7 +84,7 @@ class Client:
         self.times: dict[str, list[float]] = defaultdict(list)
         self.failures: list[str] = []
 
-    def follow(self, child: "subprocess.Popen[bytes]", event: str | None = None) -> None:
+    def follow(self, child: subprocess.Popen[bytes], event: str | None = None) -> None:
         """Reads the output of a process. With `event`, each line counts as that event."""
 
         def read() -> None:
@@ -174,7 +174,7 @@ class Trial:
         self.wait_until_healthy()
         return victim
 
-    def start(self, *command: object, folder: Path | None = None) -> "subprocess.Popen[bytes]":
+    def start(self, *command: object, folder: Path | None = None) -> subprocess.Popen[bytes]:
         options = {"stdout": subprocess.PIPE, "stderr": self.errors, "cwd": folder, "env": clean_environment()}
         return self.stack.enter_context(process(list(command), **options))
 

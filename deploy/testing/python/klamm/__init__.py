@@ -16,6 +16,7 @@ import tempfile
 import threading
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Self
 
 from .faults import Fault, FaultError, Faults
 
@@ -109,7 +110,7 @@ class Broker:
                     self._process.wait()
         shutil.rmtree(self._folder, ignore_errors=True)
 
-    def __enter__(self) -> "Broker":  # noqa: PYI034
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

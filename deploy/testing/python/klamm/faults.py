@@ -5,16 +5,11 @@
     assert fault.hits == 2
 """
 
-from __future__ import annotations
-
 import json
 import urllib.error
 import urllib.request
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, TypedDict
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
+from typing import Any, TypedDict, Unpack
 
 # Longer than any call of the API takes.
 _ANSWER_SECONDS = 660

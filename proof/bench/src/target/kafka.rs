@@ -1,5 +1,5 @@
 //! Apache Kafka, fetched as jars from Maven's registry into `$KLAMM_PEERS` (`~/.cache/klamm-peers`) on first
-//! use. Needs Java 17 and `mvn`. It runs with a heap of 1 GB and the collector that its own start script
+//! use. Needs a JDK and `mvn`. It runs with a heap of 1 GB and the collector that its own start script
 //! chooses.
 
 use klamm_harness::process::Commands;

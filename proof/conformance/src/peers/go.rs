@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::fetch_step;
 
 const MODULE: &str = "github.com/twmb/franz-go";
-const VERSION: &str = "v1.22.2";
+const VERSION: &str = "v1.22.6";
 
 /// The folder of the package `kgo`, with its tests built as `kgo.test`.
 pub(super) fn fetch(peers: &Path) -> Result<PathBuf, String> {

@@ -31,7 +31,7 @@ pub fn librdkafka() -> Result<Command, String> {
         .and_then(|()| fs::write(&source, include_str!("client_load.c")))
         .map_err(|error| format!("{}: {error}", source.display()))?;
     let mut cc = Command::new("cc");
-    cc.args(["-O2", "-o"])
+    cc.args(["-std=gnu23", "-O2", "-o"])
         .arg(&program)
         .arg(source)
         .arg("-lrdkafka");

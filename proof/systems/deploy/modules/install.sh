@@ -5,17 +5,15 @@ source "$(dirname "$0")/../../../../.ci/steps.sh"
 
 debian iptables openssl
 debian_for javac:default-jdk-headless mvn:maven
-conda_for go:go
+conda_for go:go npm:nodejs
 # Debian's Podman 4.3 reports published ports in a way that the modules of Node and Rust do not understand.
 [[ -x $tools/podman5/bin/podman ]] || micromamba create -q -y -p "$tools/podman5" -c conda-forge 'podman=5'
-# Node's module needs a newer Node.js than Debian has.
-[[ -x $tools/node22/bin/node ]] || micromamba create -q -y -p "$tools/node22" -c conda-forge 'nodejs>=22.22'
 
 build() {
   case $1 in
     go) go mod tidy && go build -o start . ;;
     java) mvn -q dependency:copy-dependencies -DoutputDirectory=lib && javac -cp 'lib/*' Start.java ;;
-    node) PATH=$tools/node22/bin:$PATH npm install --silent ;;
+    node) npm install --silent ;;
     python) python3 -m pip install --quiet --disable-pip-version-check --target lib -r requirements.txt ;;
     rust) cargo build --quiet --locked --target-dir target && mv target/debug/start . && rm -r target ;;
   esac
@@ -26,5 +24,5 @@ for language in go java node python rust; do
   if diff -r "$sources" "$built/.sources" &>/dev/null; then continue; fi
   rm -rf "$built" && mkdir -p "$built" && cp "$sources"/* "$built"
   (cd "$built" && step build "$language")
-  cp -r "$sources" "$built/.sources"
+  cp -R "$sources" "$built/.sources"
 done

@@ -19,7 +19,7 @@ pub(crate) const CHECKS: &[Check] = &[
 ];
 
 const GO_MODULE: &str =
-    "module check\n\ngo 1.25\n\nrequire github.com/twmb/franz-go/pkg/sr v1.9.0\n";
+    "module check\n\ngo 1.27\n\nrequire github.com/twmb/franz-go/pkg/sr v1.9.0\n";
 
 /// Avro, JSON Schema and Protobuf through a topic, both ways between Python and the command line.
 fn confluent_kafka(stage: &Stage<'_>) -> Verdict {
