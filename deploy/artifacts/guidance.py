@@ -76,7 +76,7 @@ def profile(counting: Path, folder: Path) -> Path:
 
 def check_that_it_guided(used: Path, built: Path) -> None:
     """Fails unless the broker's code has counts. rustc says nothing of a profile whose symbols do not fit."""
-    inputs = [path for path in (built / "deps").glob("klamm_broker-*.d") if used.name in path.read_text()]
+    inputs = [path for path in built.glob("build/klamm-broker/*/out/klamm_broker-*.d") if used.name in path.read_text()]
     brokers = [path.with_name(f"lib{path.stem}.rlib") for path in inputs]
     if not brokers or not all(b"function_entry_count" in broker.read_bytes() for broker in brokers):
         raise Failure(f"the profile {used} does not fit the build; remove {built}, or build with --plain")
