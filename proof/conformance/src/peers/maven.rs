@@ -26,8 +26,8 @@ impl Engine {
     pub(crate) const SPARK: Self = Self {
         name: "spark",
         artifacts: &[
-            "org.apache.spark:spark-sql_2.13:4.1.4",
-            "org.apache.spark:spark-sql-kafka-0-10_2.13:4.1.4",
+            "org.apache.spark:spark-sql_2.13:4.3.0",
+            "org.apache.spark:spark-sql-kafka-0-10_2.13:4.3.0",
         ],
     };
     pub(crate) const SPRING: Self = Self {
