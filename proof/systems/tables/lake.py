@@ -177,6 +177,8 @@ class Spark:
             settings |= {f"sql.catalog.{name}{suffix}": value for suffix, value in own.items()}
         program, *rest = java("spark", "Spark")
         opened = [f"--add-opens=java.base/{it}=ALL-UNNAMED" for it in ["java.nio", "sun.nio.ch", "sun.util.calendar"]]
+        # Arrow needs sun.misc.Unsafe through Netty, which does not use it on Java 25 unless it is allowed.
+        opened.append("--sun-misc-unsafe-memory-access=allow")
         command = [program, *opened, *(f"-Dspark.{name}={value}" for name, value in settings.items()), *rest]
         with (self.folder / "log").open("w") as log:
             pipe = subprocess.PIPE
