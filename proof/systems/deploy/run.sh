@@ -14,8 +14,7 @@ system_python
 [[ -x $tools/kubernetes/bin/helm ]] ||
   micromamba create -q -y -p "$tools/kubernetes" -c conda-forge 'kubernetes-server>=1.34' kubernetes-client \
     kubernetes-helm etcd actionlint
-[[ -d $tools/node/node_modules ]] ||
-  npm install --silent --prefix "$tools/node" kafkajs@2 typescript@5 @types/node@20
+npm install --silent --prefer-offline --prefix "$tools/node" kafkajs@2 typescript@7 @types/node@26
 proof/systems/deploy/modules/install.sh
 [[ -x $tools/debian/usr/bin/sudo ]] || {
   rm -rf "$tools/debian" "$tools/debian.new"
