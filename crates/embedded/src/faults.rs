@@ -1,4 +1,4 @@
-//! Faults on demand: errors, delays, lost acknowledgements, rebalances, new leaders and stopped nodes.
+//! Fault injection: errors, delays, lost acknowledgements, rebalances, new leaders and stopped nodes.
 //!
 //! ```
 //! use klamm_embedded::faults::{ApiKey, ErrorCode, Fault};
@@ -19,7 +19,7 @@ use crate::nodes::Nodes;
 use crate::{Broker, Cluster};
 
 impl Broker {
-    /// Starts a broker as [`Broker::start_with`] does, with faults turned on.
+    /// Starts a broker as [`Broker::start_with`] does, with fault injection enabled.
     pub fn start_with_faults(settings: &[(&str, &str)]) -> Result<(Self, Faults), crate::Error> {
         let (cluster, faults) = Cluster::start_with_faults(1, settings)?;
         Ok((Self(cluster), faults))
@@ -27,7 +27,7 @@ impl Broker {
 }
 
 impl Cluster {
-    /// Starts a cluster as [`Cluster::start_with`] does, with faults turned on.
+    /// Starts a cluster as [`Cluster::start_with`] does, with fault injection enabled.
     pub fn start_with_faults(
         count: usize,
         settings: &[(&str, &str)],
@@ -44,7 +44,7 @@ impl Cluster {
     }
 }
 
-/// The nodes, as their faults hold them. They end with the cluster, even if its faults live on.
+/// A weak reference, so that dropping the cluster stops its nodes even if a [`Faults`] outlives it.
 struct OfCluster(Weak<Nodes>);
 
 impl OfCluster {

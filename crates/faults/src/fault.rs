@@ -36,32 +36,32 @@ const OWN_CLIENTS_PREFIX: &str = "klamm-dev-";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {
-    /// The request is not carried out, and gets this error.
+    /// The request is not processed, and gets this error.
     Error(ErrorCode),
-    /// The request is carried out, and its response comes this much later.
+    /// The request is processed, and its response is delayed by this duration.
     Delay(Duration),
-    /// The request is carried out without an error, and its connection is closed in place of the response.
+    /// The request is processed successfully, and its connection is closed before the response is sent.
     LoseResponse,
-    /// The request is not carried out, and its connection is closed.
+    /// The request is not processed, and its connection is closed.
     Disconnect,
 }
 
-/// A fault for the next requests that meet all its conditions. It hits one, unless [`Fault::times`] says more.
+/// A fault for the next requests that match all its conditions. It affects one, unless you set [`Fault::times`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 #[must_use = "a fault does nothing until it is injected"]
 pub struct Fault {
-    /// What it does.
+    /// What the fault does to a matching request.
     pub effect: Effect,
-    /// The kind of request; `None` for any but those that clients send by themselves, such as Metadata.
+    /// The request's API. `None` matches all except those that clients send automatically, such as Metadata.
     pub request: Option<ApiKey>,
-    /// A topic that the request has to name.
+    /// A topic that the request must refer to.
     pub topic: Option<String>,
-    /// The sender's `client.id`; `None` for any client but Klamm's own services.
+    /// The sender's `client.id`. `None` matches every client except Klamm's own services.
     pub client_id: Option<String>,
-    /// How many requests it hits.
+    /// How many requests to affect.
     pub times: u32,
-    /// How many such requests it lets pass first.
+    /// How many matching requests to let through first.
     pub skip: u32,
 }
 
@@ -78,12 +78,12 @@ impl Fault {
         }
     }
 
-    /// Answers with an error, in place of carrying the request out.
+    /// Responds with an error, without processing the request.
     pub fn error(code: ErrorCode) -> Self {
         Self::new(Effect::Error(code))
     }
 
-    /// Carries the request out, and answers late.
+    /// Processes the request, and delays the response.
     pub fn delay(delay: Duration) -> Self {
         Self::new(Effect::Delay(delay))
     }
@@ -94,42 +94,42 @@ impl Fault {
         Self::new(Effect::LoseResponse).request(ApiKey::Produce)
     }
 
-    /// Closes the connection, in place of carrying the request out.
+    /// Closes the connection without processing the request.
     pub fn disconnect() -> Self {
         Self::new(Effect::Disconnect)
     }
 
-    /// Hits only requests of this kind.
+    /// Matches only requests for this API.
     pub fn request(mut self, api: ApiKey) -> Self {
         self.request = Some(api);
         self
     }
 
-    /// Hits only requests that name this topic. With an error, other topics of a read or write are told to retry.
+    /// Matches only requests for this topic. With an error, the other topics of a read or write get a retriable one.
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
         self.topic = Some(topic.into());
         self
     }
 
-    /// Hits only requests with this `client.id`.
+    /// Matches only requests with this `client.id`.
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
         self.client_id = Some(client_id.into());
         self
     }
 
-    /// Hits this many requests.
+    /// Affects this many requests.
     pub fn times(mut self, times: u32) -> Self {
         self.times = times;
         self
     }
 
-    /// Lets this many requests pass first.
+    /// Lets this many matching requests through first.
     pub fn skip(mut self, skip: u32) -> Self {
         self.skip = skip;
         self
     }
 
-    /// Refuses a fault that no request could meet.
+    /// Rejects a fault that no request could match.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let problem = match (self.effect, self.request) {
             _ if self.times == 0 => "a fault's `times` must be at least 1".to_owned(),
@@ -159,7 +159,7 @@ impl Fault {
         Err(Error::Invalid(problem))
     }
 
-    /// Whether the kind and the sender of a request meet the conditions.
+    /// Whether a request's API and sender match the conditions.
     pub(crate) fn is_for(&self, api: ApiKey, client_id: &str) -> bool {
         let is_its_kind = match self.request {
             Some(wanted) => api == wanted,
@@ -169,7 +169,7 @@ impl Fault {
     }
 }
 
-/// Whether a client is the wanted one. Without a wish, all are chosen but Klamm's own.
+/// Whether a client matches. If no `client.id` is specified, all clients match except Klamm's own.
 pub(crate) fn is_chosen(wanted: Option<&str>, client_id: &str) -> bool {
     match wanted {
         Some(wanted) => client_id == wanted,

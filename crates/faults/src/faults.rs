@@ -43,7 +43,7 @@ impl Faults {
         }))
     }
 
-    /// Turns the faults on in a node. It is called at each of the node's starts.
+    /// Enables fault injection in a node. Call it each time the node starts.
     #[doc(hidden)]
     pub fn attach(&self, server: &Server) {
         server.allow_faults(self.0.injected.clone());
@@ -51,7 +51,7 @@ impl Faults {
         observers.insert(server.node_id(), server.observer());
     }
 
-    /// Makes the next requests that meet a fault fail, on whichever node they arrive.
+    /// Makes the next requests that match a fault fail, on whichever node they arrive.
     pub fn inject(&self, fault: Fault) -> Result<Injected, Error> {
         self.0.injected.add(fault)
     }
@@ -68,7 +68,7 @@ impl Faults {
         }
     }
 
-    /// Cuts the open connections of one `client.id`, or of all clients. Returns their number.
+    /// Closes the connections of one `client.id`, or of all clients. Returns how many were closed.
     pub fn cut_connections(&self, client_id: Option<&str>) -> usize {
         let running = self.running();
         let counts = running
@@ -86,7 +86,7 @@ impl Faults {
         })
     }
 
-    /// Makes node `to` lead a partition, or any other node. Returns the leader once all nodes know it.
+    /// Moves a partition's leadership to node `to`, or to any other node. Returns the leader once all nodes know it.
     pub fn move_leader(&self, topic: &str, partition: i32, to: Option<i32>) -> Result<i32, Error> {
         let nodes = &self.running();
         actions::run(nodes, |admin| async move {
@@ -101,7 +101,7 @@ impl Faults {
         })
     }
 
-    /// Stops a node in order. It keeps its data and its port.
+    /// Shuts a node down cleanly. It keeps its data and its port.
     pub fn stop_node(&self, id: i32) -> Result<(), Error> {
         self.0.nodes.stop(id)
     }

@@ -46,7 +46,7 @@ struct List {
 }
 
 impl Injected {
-    /// Returns its number, which counts from 1.
+    /// Returns the fault's ID. IDs start at 1.
     pub fn id(&self) -> u64 {
         self.0.id
     }
@@ -56,12 +56,12 @@ impl Injected {
         &self.0.fault
     }
 
-    /// Returns how many requests it has hit. A hit counts before the client can notice it.
+    /// Returns the number of affected requests. It is updated before the client can observe the fault.
     pub fn hits(&self) -> u32 {
         self.0.counts.lock().hits
     }
 
-    /// Blocks until it has hit all its requests. A client that runs on the calling thread makes no progress meanwhile.
+    /// Blocks until the fault has affected all its requests. A client on the calling thread cannot run meanwhile.
     pub fn wait(&self, timeout: Duration) -> Result<(), Error> {
         let times = self.0.fault.times;
         let mut counts = self.0.counts.lock();
@@ -78,7 +78,7 @@ impl Injected {
         Ok(())
     }
 
-    /// Keeps it from hitting further requests.
+    /// Removes the fault, so that it affects no further requests.
     pub fn remove(&self) {
         self.0.counts.lock().is_removed = true;
         self.0.was_hit.notify_all();

@@ -1,4 +1,4 @@
-//! Faults on demand, for the test of a program that uses Kafka.
+//! Fault injection, for testing programs that use Kafka.
 //!
 //! A [`Fault`] waits for requests, and makes them fail. The other methods of [`Faults`] change the cluster at once.
 //! Users get these types from `klamm_embedded::faults`, and other languages reach them through the HTTP API of
@@ -6,8 +6,8 @@
 //!
 //! Invariants:
 //! - The nodes of a cluster share one list of faults, so a fault hits exactly as often as it was asked to.
-//! - A fault that no request could ever meet is refused.
-//! - Replication, and the clients that a node runs beside itself, are not hit by accident.
+//! - A fault that no request could ever match is rejected.
+//! - Replication and a node's internal clients are not hit by accident.
 
 mod actions;
 mod error;

@@ -1,4 +1,4 @@
-// Faults on demand, through the HTTP API of a broker that was started with them. index.d.ts describes the interface.
+// Fault injection, through the HTTP API of a broker started with `faults: true`. index.d.ts describes the interface.
 "use strict";
 
 class Faults {
@@ -50,7 +50,7 @@ class Faults {
     await this.#post("start-node", { node });
   }
 
-  // Unknown conditions are passed on, so that the API refuses a misspelt one.
+  // Unknown conditions are passed on, so that the API rejects a misspelt one.
   async #inject(effect, { clientId, ...conditions } = {}) {
     const { id } = await this.#post("faults", { client_id: clientId, ...conditions, ...effect });
     const url = `${this.url}/faults/${id}`;

@@ -1,92 +1,93 @@
 /// <reference lib="esnext.disposable" />
 
 export interface Options {
-  /** The broker's settings, under Kafka's names. */
+  /** Broker settings, with the same names as in Kafka. */
   settings?: Readonly<Record<string, string | number | boolean>>;
-  /** How long the start may take. The default is 30,000. */
+  /** How long to wait for startup. The default is 30,000. */
   timeoutMs?: number;
   /** How many nodes the cluster has. The default is 1. */
   nodes?: number;
-  /** Whether faults on demand are turned on. */
+  /** Whether to enable fault injection. */
   faults?: boolean;
 }
 
-/** A broker, or a cluster of them, with ports on 127.0.0.1 and a temporary folder. */
+/** A broker or cluster that listens on 127.0.0.1 and uses a temporary directory. */
 export interface Broker extends AsyncDisposable {
   /** The value for a client's `bootstrap.servers`. */
   readonly bootstrapServers: string;
-  /** The same addresses as a list, as KafkaJS takes them. */
+  /** The same addresses as a list, as KafkaJS expects them. */
   readonly brokers: string[];
-  /** The first node's port for clients, on 127.0.0.1. */
+  /** The first node's client port on 127.0.0.1. */
   readonly port: number;
-  /** The URL of its schema registry, which starts with its first request. */
+  /** The URL of the schema registry, which starts when it receives its first request. */
   readonly registryUrl: string;
-  /** Its faults on demand, if it was started with them. */
+  /** The fault injection API, if fault injection was enabled at startup. */
   readonly faults?: Faults;
-  /** All that the broker has logged so far. */
+  /** Everything that the broker has logged so far. */
   readonly log: string;
-  /** Ends the broker and removes its data. Further calls do nothing. */
+  /** Stops the broker and deletes its data. Further calls do nothing. */
   stop(): Promise<void>;
 }
 
 /**
- * Starts a new broker, and resolves when it serves clients. It runs until `stop()` or the end of this process,
- * which it does not keep alive. Rejects with the broker's log if a setting is refused, or after `timeoutMs`.
+ * Starts a new broker, and resolves when it is ready for clients. The broker runs until you call `stop()` or this
+ * process exits, and does not keep the process alive. Rejects with the broker's log if a setting is invalid, or if
+ * the broker is not ready within `timeoutMs`.
  */
 export function start(options: Options & { faults: true }): Promise<Broker & { readonly faults: Faults }>;
 export function start(options?: Options): Promise<Broker>;
 
-/** The requests that a fault hits: those that meet all the conditions that are given. */
+/** Selects the requests that a fault affects. A request must match every condition that you specify. */
 export interface Requests {
-  /** Kafka's name of their kind, such as `Produce`, `Fetch` or `OffsetCommit`. */
+  /** The Kafka API name, such as `Produce`, `Fetch` or `OffsetCommit`. */
   request?: string;
-  /** A topic that they name. */
+  /** A topic that the request refers to. */
   topic?: string;
-  /** Their `client.id`. */
+  /** The sender's `client.id`. */
   clientId?: string;
-  /** How many are hit. The default is 1. */
+  /** How many requests to affect. The default is 1. */
   times?: number;
-  /** How many pass first. */
+  /** How many matching requests to let through first. */
   skip?: number;
 }
 
-/** A fault that waits for requests. */
+/** An injected fault, which waits for matching requests. */
 export interface Fault {
-  /** How many requests it has hit. A hit counts before the client can notice it. */
+  /** The number of affected requests. It is updated before the client can observe the fault. */
   hits(): Promise<number>;
-  /** Resolves once it has hit all its requests, and rejects after `timeoutMs`, by default 30,000. */
+  /** Resolves once the fault has affected `times` requests. Rejects after `timeoutMs`, by default 30,000. */
   wait(timeoutMs?: number): Promise<void>;
-  /** Removes it, and resolves to its hits. */
+  /** Removes the fault, and resolves to the number of affected requests. */
   remove(): Promise<number>;
 }
 
-/** The faults of the cluster whose API is at `url`. A call that is refused rejects with the reason. */
+/** Injects faults into the cluster whose fault injection API is at `url`. A failed call rejects with the reason. */
 export class Faults {
   constructor(url: string);
   readonly url: string;
-  /** Answers with the error of this name, such as `NOT_ENOUGH_REPLICAS`, without carrying the request out. */
+  /** Responds with this error, such as `NOT_ENOUGH_REPLICAS`, without processing the request. */
   error(error: string, requests?: Requests): Promise<Fault>;
-  /** Carries the request out, and answers late. */
+  /** Processes the request, and delays the response. */
   delay(ms: number, requests?: Requests): Promise<Fault>;
-  /** Carries the request out, by default a `Produce`, and closes its connection in place of the response. */
+  /** Processes the request, by default a `Produce`, and closes the connection instead of responding. */
   loseResponse(requests?: Requests): Promise<Fault>;
-  /** Closes the request's connection, without carrying it out. */
+  /** Closes the connection without processing the request. */
   disconnect(requests?: Requests): Promise<Fault>;
   /** Removes all faults. Stopped nodes stay stopped. */
   clear(): Promise<void>;
-  /** Cuts the open connections of one client id or of all, and resolves to their number. */
+  /** Closes all client connections, or only those of `clientId`. Resolves to how many were closed. */
   cutConnections(clientId?: string): Promise<number>;
-  /** Makes a group's members, or those of one client id, lose their partitions. Resolves to their number. */
+  /** Makes a group's members, or only those with `clientId`, lose their partitions. Resolves to the member count. */
   rebalance(group: string, clientId?: string): Promise<number>;
-  /** Makes node `to` lead a partition, or any other node. Resolves to the new leader. */
+  /** Moves a partition's leadership to node `to`, or by default to any other node. Resolves to the new leader. */
   moveLeader(topic: string, partition: number, to?: number): Promise<number>;
   /** Fences a transactional producer, and aborts its transaction. */
   fenceProducer(transactionalId: string): Promise<void>;
-  /** Stops a node, which keeps its data and its port. Nodes count from 1. */
+  /** Stops a node, which keeps its data and its port. Node IDs start at 1. */
   stopNode(node: number): Promise<void>;
   /** Starts a stopped node. */
   startNode(node: number): Promise<void>;
 }
 
-/** The path of the program `klamm` that this package carries. */
+/** The path of the `klamm` binary that is bundled with this package. */
 export const binary: string;

@@ -1,4 +1,4 @@
-"""Faults on demand, as Java's client, librdkafka and franz-go meet them.
+"""Fault injection, as seen by Java's client, librdkafka and franz-go.
 
 Each program in `clients` reads commands from standard input, and answers each with a line `= ok TEXT` or
 `= error TEXT`. Its first argument names the brokers.

@@ -1,4 +1,4 @@
-//! Faults on demand for programs in any language: their HTTP API, and a node of this process that obeys it.
+//! Fault injection for programs in any language: the HTTP API, and the in-process node that it controls.
 
 mod api;
 mod restarts;

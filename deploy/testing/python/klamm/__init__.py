@@ -3,7 +3,7 @@
     with klamm.start({"num.partitions": 3}) as broker:
         producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
 
-With pytest, ask for the fixture `klamm_broker` or `klamm_cluster` instead.
+With pytest, use the `klamm_broker` or `klamm_cluster` fixture instead.
 """
 
 import contextlib
@@ -23,10 +23,10 @@ from .faults import Fault, FaultError, Faults
 __all__ = ["BINARY", "Broker", "Fault", "FaultError", "Faults", "Settings", "StartError", "start"]
 
 BINARY = Path(__file__).resolve().parent / "bin" / "klamm"
-"""The program `klamm` that this package carries."""
+"""The path of the `klamm` binary that is bundled with this package."""
 
 Settings = Mapping[str, str | int | float | bool]
-"""A broker's settings, under Kafka's names."""
+"""Broker settings, with the same names as in Kafka."""
 
 # The start of the line with which `klamm cluster test` says that it is ready.
 _READY = '{"bootstrap_servers":'
@@ -34,11 +34,11 @@ _STOP_SECONDS = 10
 
 
 class StartError(RuntimeError):
-    """The broker did not start. The message has its log."""
+    """The broker did not start. The message includes its log."""
 
 
 class Broker:
-    """A broker, or a cluster of them, with ports on 127.0.0.1 and a temporary folder. `start` makes one."""
+    """A broker or cluster that listens on 127.0.0.1 and uses a temporary directory. Create one with `start`."""
 
     def __init__(self, settings: Settings, timeout: float, nodes: int = 1, faults: bool = False) -> None:
         flags = [f"--set={name}={_text(value)}" for name, value in settings.items()]
@@ -71,7 +71,7 @@ class Broker:
 
     @property
     def port(self) -> int:
-        """The first node's port for clients, on 127.0.0.1."""
+        """The first node's client port on 127.0.0.1."""
         return int(self.bootstrap_servers.split(",")[0].rpartition(":")[2])
 
     @property
@@ -81,23 +81,23 @@ class Broker:
 
     @property
     def registry_url(self) -> str:
-        """The URL of its schema registry, which starts with its first request."""
+        """The URL of the schema registry, which starts when it receives its first request."""
         return self._addresses["registry_url"]
 
     @property
     def faults(self) -> Faults:
-        """Its faults on demand. Raises `FaultError` unless it was started with them."""
+        """The fault injection API. Raises `FaultError` unless fault injection was enabled at startup."""
         if not self._addresses["faults_url"]:
-            raise FaultError("faults are off; call start(faults=True), or ask for the fixture klamm_faults")
+            raise FaultError("faults are off; call start(faults=True), or use the klamm_faults fixture")
         return Faults(self._addresses["faults_url"])
 
     @property
     def log(self) -> str:
-        """All that the broker has logged so far."""
+        """Everything that the broker has logged so far."""
         return "".join(self._lines)
 
     def stop(self) -> None:
-        """Ends the broker and removes its data. Further calls do nothing."""
+        """Stops the broker and deletes its data. Further calls do nothing."""
         # A broker that is just being launched misses the signal, and a pipe that a fork holds does not close.
         if self._process.stdin:
             self._process.stdin.close()
@@ -129,10 +129,10 @@ class Broker:
 
 
 def start(settings: Settings | None = None, *, timeout: float = 30, nodes: int = 1, faults: bool = False) -> Broker:
-    """Starts a new broker, or a cluster of `nodes`, and returns when it serves clients.
+    """Starts a new broker, or a cluster of `nodes`, and returns when it is ready for clients.
 
-    It runs until `stop`, the end of a `with` block, or the end of this process. Raises `StartError` if a setting
-    is refused, or after `timeout` seconds.
+    It runs until you call `stop`, a `with` block ends, or this process exits. Raises `StartError` if a setting is
+    invalid, or if the broker is not ready within `timeout` seconds.
     """
     return Broker(settings or {}, timeout, nodes, faults)
 

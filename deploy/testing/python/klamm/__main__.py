@@ -1,4 +1,4 @@
-"""The command `klamm`: runs the binary of this package."""
+"""The `klamm` command, which runs the bundled binary."""
 
 import os
 import sys

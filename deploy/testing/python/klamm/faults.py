@@ -1,4 +1,4 @@
-"""Faults on demand, through the HTTP API of a broker that was started with them.
+"""Fault injection, through the HTTP API of a broker that was started with `faults=True`.
 
     fault = broker.faults.error("NOT_ENOUGH_REPLICAS", request="Produce", times=2)
     ...
@@ -16,44 +16,44 @@ _ANSWER_SECONDS = 660
 
 
 class FaultError(RuntimeError):
-    """A fault was refused, was not hit in time, or could not be brought about."""
+    """A fault was invalid, did not match enough requests in time, or could not be injected."""
 
 
 class Requests(TypedDict, total=False):
-    """The requests that a fault hits: those that meet all the conditions that are given."""
+    """Selects the requests that a fault affects. A request must match every condition that you specify."""
 
     request: str
-    """Kafka's name of their kind, such as `Produce`, `Fetch` or `OffsetCommit`."""
+    """The Kafka API name, such as `Produce`, `Fetch` or `OffsetCommit`."""
     topic: str
-    """A topic that they name."""
+    """A topic that the request refers to."""
     client_id: str
-    """Their `client.id`."""
+    """The sender's `client.id`."""
     times: int
-    """How many are hit. The default is 1."""
+    """How many requests to affect. The default is 1."""
     skip: int
-    """How many pass first."""
+    """How many matching requests to let through first."""
 
 
 class Faults:
-    """The faults of the cluster whose API is at `url`."""
+    """Injects faults into the cluster whose fault injection API is at `url`."""
 
     def __init__(self, url: str) -> None:
         self.url = url.rstrip("/")
 
     def error(self, error: str, **requests: Unpack[Requests]) -> Fault:
-        """Answers with the error of this name, such as `NOT_ENOUGH_REPLICAS`, without carrying the request out."""
+        """Responds with this error, such as `NOT_ENOUGH_REPLICAS`, without processing the request."""
         return self._inject(effect="error", error=error, **requests)
 
     def delay(self, seconds: float, **requests: Unpack[Requests]) -> Fault:
-        """Carries the request out, and answers late."""
+        """Processes the request, and delays the response."""
         return self._inject(effect="delay", delay_ms=round(seconds * 1000), **requests)
 
     def lose_response(self, **requests: Unpack[Requests]) -> Fault:
-        """Carries the request out, by default a `Produce`, and closes its connection in place of the response."""
+        """Processes the request, by default a `Produce`, and closes the connection instead of responding."""
         return self._inject(effect="lose-response", **requests)
 
     def disconnect(self, **requests: Unpack[Requests]) -> Fault:
-        """Closes the request's connection, without carrying it out."""
+        """Closes the connection without processing the request."""
         return self._inject(effect="disconnect", **requests)
 
     def clear(self) -> None:
@@ -61,15 +61,15 @@ class Faults:
         _call("DELETE", f"{self.url}/faults")
 
     def cut_connections(self, client_id: str | None = None) -> int:
-        """Cuts the open connections of one client id or of all, and returns their number."""
+        """Closes all client connections, or only those of `client_id`. Returns how many were closed."""
         return int(self._post("cut-connections", client_id=client_id)["connections"])
 
     def rebalance(self, group: str, client_id: str | None = None) -> int:
-        """Makes a group's members, or those of one client id, lose their partitions. Returns their number."""
+        """Makes a group's members, or only those with `client_id`, lose their partitions. Returns the member count."""
         return int(self._post("rebalance", group=group, client_id=client_id)["members"])
 
     def move_leader(self, topic: str, partition: int, to: int | None = None) -> int:
-        """Makes node `to` lead a partition, or any other node. Returns the new leader."""
+        """Moves a partition's leadership to node `to`, or by default to any other node. Returns the new leader."""
         return int(self._post("move-leader", topic=topic, partition=partition, to=to)["leader"])
 
     def fence_producer(self, transactional_id: str) -> None:
@@ -77,7 +77,7 @@ class Faults:
         self._post("fence-producer", transactional_id=transactional_id)
 
     def stop_node(self, node: int) -> None:
-        """Stops a node, which keeps its data and its port. Nodes count from 1."""
+        """Stops a node, which keeps its data and its port. Node IDs start at 1."""
         self._post("stop-node", node=node)
 
     def start_node(self, node: int) -> None:
@@ -92,22 +92,22 @@ class Faults:
 
 
 class Fault:
-    """A fault that waits for requests."""
+    """An injected fault, which waits for matching requests."""
 
     def __init__(self, url: str) -> None:
         self._url = url
 
     @property
     def hits(self) -> int:
-        """How many requests it has hit. A hit counts before the client can notice it."""
+        """The number of affected requests. It is updated before the client can observe the fault."""
         return int(_call("GET", self._url)["hits"])
 
     def wait(self, timeout: float = 30) -> None:
-        """Returns once it has hit all its requests. Raises `FaultError` after `timeout` seconds."""
+        """Waits until the fault has affected `times` requests. Raises `FaultError` after `timeout` seconds."""
         _call("POST", f"{self._url}/wait", {"timeout_ms": round(timeout * 1000)})
 
     def remove(self) -> int:
-        """Removes it, and returns its hits."""
+        """Removes the fault, and returns the number of affected requests."""
         return int(_call("DELETE", self._url)["hits"])
 
 

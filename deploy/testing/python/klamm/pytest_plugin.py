@@ -27,7 +27,7 @@ def klamm_cluster(klamm_settings: Settings, request: pytest.FixtureRequest) -> I
 
 @pytest.fixture  # type: ignore[untyped-decorator, unused-ignore]
 def klamm_faults(request: pytest.FixtureRequest) -> Faults:
-    """The faults of this test's `klamm_cluster`, or else of its `klamm_broker`. Asking for them turns them on."""
+    """Enables fault injection for this test's `klamm_cluster`, or for its `klamm_broker` if it has no cluster."""
     name = "klamm_cluster" if "klamm_cluster" in request.fixturenames else "klamm_broker"
     broker: Broker = request.getfixturevalue(name)
     return broker.faults
