@@ -6,7 +6,7 @@ librdkafka.py BOOTSTRAP TOPIC produce|produce-idempotent|consume
 import sys
 import time
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import OFFSET_END, Consumer, KafkaError, Message, Producer, TopicPartition
 
 PAUSE_SECONDS = 0.02
 
@@ -29,7 +29,8 @@ def produce(bootstrap: str, topic: str, idempotent: bool) -> None:
 def consume(bootstrap: str, topic: str) -> None:
     config = {"bootstrap.servers": bootstrap, "group.id": "librdkafka", "auto.offset.reset": "latest"}
     consumer = Consumer(config)
-    consumer.assign([TopicPartition(topic, 0)])
+    # On a new Kafka cluster, librdkafka can wait for a committed offset for ever. The group has none anyway.
+    consumer.assign([TopicPartition(topic, 0, OFFSET_END)])
     while True:
         message = consumer.poll(1)
         if message is not None and message.error() is None:
