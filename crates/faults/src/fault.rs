@@ -32,7 +32,7 @@ const OWN_CLIENTS: [&str; 6] = [
 /// The schedulers of `klamm dev` have a client id for each thread and role.
 const OWN_CLIENTS_PREFIX: &str = "klamm-dev-";
 
-/// What a fault does to a request.
+/// The effect of a fault on a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {
@@ -51,7 +51,7 @@ pub enum Effect {
 #[non_exhaustive]
 #[must_use = "a fault does nothing until it is injected"]
 pub struct Fault {
-    /// What the fault does to a matching request.
+    /// The fault's effect on a matching request.
     pub effect: Effect,
     /// The request's API. `None` matches all except those that clients send automatically, such as Metadata.
     pub request: Option<ApiKey>,
