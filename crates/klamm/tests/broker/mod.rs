@@ -17,6 +17,8 @@ mod groups;
 mod kafka_tools;
 mod logging;
 pub(crate) mod manual;
+#[cfg(target_os = "linux")]
+mod memory;
 mod migrate;
 mod mirror;
 mod queues;
