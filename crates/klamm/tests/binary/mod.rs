@@ -7,6 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use klamm_harness::isolation;
+use klamm_harness::process::Server;
 
 pub(crate) use broker::{Broker, start_command};
 
@@ -55,6 +56,14 @@ pub(crate) fn isolated(program: &str) -> Command {
 pub(crate) fn on_real_disk(mut node: Command) -> Command {
     node.env_remove(SCRATCH_DISK);
     node
+}
+
+/// Reads a size, such as `RssAnon:`, from a node's `/proc/PID/status`.
+pub(crate) fn memory_kib(node: &Server, field: &str) -> i64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
+    let value = status.lines().find_map(|line| line.strip_prefix(field));
+    let kib = value.unwrap().trim().strip_suffix(" kB").unwrap();
+    kib.parse().unwrap()
 }
 
 /// Runs to the end.

@@ -10,22 +10,9 @@ use klamm_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use klamm_protocol::{Writer, frame};
 
 use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site};
-use crate::binary::lock_many_sockets;
+use crate::binary::{lock_many_sockets, memory_kib};
 
 const GROWTH_KIB_MAX: i64 = 48 * 1024;
-
-fn memory_kib(node: &Server) -> i64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
-    status
-        .split("RssAnon:")
-        .nth(1)
-        .unwrap()
-        .split_whitespace()
-        .next()
-        .unwrap()
-        .parse()
-        .unwrap()
-}
 
 /// Sends as much as the broker takes before it closes the connection.
 fn send(address: &str, bytes: &[u8]) -> TcpStream {
@@ -66,7 +53,7 @@ fn start(site: &Site, protocol: &str, more: &str) -> Server {
 fn unfinished_and_oversized_handshakes_are_ended() {
     let site = Site::new();
     let node = start(&site, "SASL_SSL", "connections.max.idle.ms=3000");
-    let (address, before) = (node.address_of("SECURED"), memory_kib(&node));
+    let (address, before) = (node.address_of("SECURED"), memory_kib(&node, "RssAnon:"));
     let (half, huge) = (
         client_hello(60_000, 30_000),
         client_hello(0xff_ffff, 0xff_fffe),
@@ -77,7 +64,7 @@ fn unfinished_and_oversized_handshakes_are_ended() {
         .flat_map(|(bytes, count)| vec![bytes; count])
         .map(|bytes| send(&address, bytes))
         .collect();
-    let growth = memory_kib(&node) - before;
+    let growth = memory_kib(&node, "RssAnon:") - before;
     assert!(growth < GROWTH_KIB_MAX, "{growth} KiB");
     site.client(&node, ALICE).assert_round_trip("orders", 10);
     node.wait_for("HandshakePayloadTooLarge");
@@ -101,7 +88,7 @@ fn fail_logins(rounds: usize) {
     let site = Site::new();
     let node = start(&site, "SASL_PLAINTEXT", "");
     let client = site.client(&node, &ALICE.replace("SASL_SSL", "SASL_PLAINTEXT"));
-    let (address, before) = (node.address_of("SECURED"), memory_kib(&node));
+    let (address, before) = (node.address_of("SECURED"), memory_kib(&node, "RssAnon:"));
     let (mut handshake, mut guess) = (Writer::new(), Writer::new());
     frame::encode_request(
         &mut handshake,
@@ -133,6 +120,6 @@ fn fail_logins(rounds: usize) {
             );
         }
     }
-    let growth = memory_kib(&node) - before;
+    let growth = memory_kib(&node, "RssAnon:") - before;
     assert!(growth < GROWTH_KIB_MAX, "{growth} KiB");
 }
