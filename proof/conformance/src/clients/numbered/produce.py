@@ -31,7 +31,9 @@ def delivered(error, message):
     if error:
         errors.append(str(error))
     else:
-        acknowledged.write(f"{message.partition()} {message.offset()} {int(message.value().split()[0])}\n")
+        # librdkafka reports no offset for a batch that it counts as written because a later one was acknowledged.
+        offset = -1 if message.offset() is None else message.offset()
+        acknowledged.write(f"{message.partition()} {offset} {int(message.value().split()[0])}\n")
 
 
 number = 0
