@@ -32,8 +32,8 @@ consume_partitions(bootstrap, topic, PARTITIONS, each)
 acknowledged = 0
 for line in open(path):
     partition, offset, number = map(int, line.split())
-    # A batch that is known already is acknowledged without an offset.
-    if offset >= 0:
+    # Only an idempotent producer can learn that a batch was written without learning its offset.
+    if offset >= 0 or idempotent != "true":
         expect(f"number at {partition}/{offset}, acknowledged", found.get((partition, offset)), number)
     if number > last[partition]:
         fail(f"number {number} of partition {partition}, acknowledged", "it is missing")
