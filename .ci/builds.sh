@@ -2,7 +2,7 @@
 # The builds and downloads that the parts of several products share. It needs .ci/steps.sh.
 debug=$CARGO_TARGET_DIR/debug release=$CARGO_TARGET_DIR/release tools=${tools:?}
 klamm=${KLAMM_BINARY:-$debug/klamm} optimised=${KLAMM_BINARY:-$release/klamm}
-release_0_1=75f4ba5 release_0_2=a5de429 release_0_3=bd6e029
+release_0_1=75f4ba5 release_0_2=a5de429 release_0_3=bd6e029 release_0_4=8778f38
 
 build() { step cargo build --workspace --bins --examples --locked; }
 

@@ -50,11 +50,12 @@ upgrade_from() {
 stored_data_tests=(upgrade.test_capture upgrade.test_tables upgrade.test_backups.Backups)
 
 # Both parts need root.
-packaging/upgrade() { upgrade_from "$release_0_3" "${stored_data_tests[@]}" copies.upgrade; }
+packaging/upgrade() { upgrade_from "$release_0_4" "${stored_data_tests[@]}" copies.upgrade; }
 
 packaging/upgrade-from-older() {
   upgrade_from "$release_0_1" upgrade
   upgrade_from "$release_0_2" "${stored_data_tests[@]}"
+  upgrade_from "$release_0_3" "${stored_data_tests[@]}" copies.upgrade
 }
 
 # Strimzi's operators with the image. The first run builds them from the clone $STRIMZI_SOURCE. Needs root.

@@ -14,7 +14,7 @@ pub fn set_commit(commit: &'static str) {
     let _ = COMMIT.set(commit);
 }
 
-/// Returns `0.4.0 (fd11d00f)`, or the number alone if the program names no commit.
+/// Returns `0.5.0 (fd11d00f)`, or the number alone if the program names no commit.
 pub fn text() -> String {
     let number = env!("CARGO_PKG_VERSION");
     COMMIT.get().map_or_else(

@@ -14,7 +14,13 @@ from kubelet import Kubelet
 from programs import ROOT, artifact, run, until
 
 # The commits of the charts that users may have installed.
-RELEASED = {"0.1.0": "75f4ba5", "0.2.0-early": "2797435", "0.2.0": "a5de429", "0.3.0": "bd6e029"}
+RELEASED = {
+    "0.1.0": "75f4ba5",
+    "0.2.0-early": "2797435",
+    "0.2.0": "a5de429",
+    "0.3.0": "bd6e029",
+    "0.4.0": "8778f38",
+}
 PASSWORDS = {"node": "n0de/+secret=\n", "admin": "adm1n@secret", "api": "api/%secret@", "shop": "shop secret"}
 
 

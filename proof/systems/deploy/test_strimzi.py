@@ -23,7 +23,7 @@ from strimzi_pods import Plane
 
 pytestmark = pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning")
 
-KLAMM_IMAGE = "registry.example.com/klamm:0.4.0"
+KLAMM_IMAGE = "registry.example.com/klamm:0.5.0"
 TLS, SCRAM, PLAIN = 9093, 9094, 9095
 VOLUME = {"type": "persistent-claim", "size": "1Gi"}
 REPLICATED: dict[str, Any] = {
