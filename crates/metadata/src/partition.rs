@@ -20,6 +20,14 @@ pub const NO_LEADER_CHANGE: i32 = -2;
 /// The recovery state of a PartitionChangeRecord that leaves it as it is.
 pub const NO_RECOVERY_STATE_CHANGE: i8 = -1;
 
+/// Returns how many in-sync replicas a partition needs to commit records: its topic's `min.insync.replicas`, limited
+/// to the number of its own replicas. The partitions of one topic can have different numbers of replicas.
+///
+/// The leader and the controller must agree on it, or the controller would elect a replica that lacks committed records.
+pub fn effective_min_isr(min_insync_replicas: i32, replica_count: usize) -> usize {
+    (min_insync_replicas.max(1) as usize).min(replica_count)
+}
+
 /// Whether a leader that was elected uncleanly has recovered (KIP-704).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeaderRecoveryState {
