@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use crate::conflict::{Conflict, require};
+use crate::guard_classes;
 use crate::layers::Layers;
 use crate::rack_subnets::RackSubnets;
 use crate::setting::Scope;
@@ -42,6 +43,7 @@ snapshot! {
         klamm_log_cleaner_wait_for_replicas: bool = "klamm.log.cleaner.wait.for.replicas",
         klamm_disk_free_bytes_min: i64 = "klamm.disk.free.bytes.min",
         klamm_disk_timeout_ms: i32 = "klamm.disk.timeout.ms",
+        klamm_durable_writes_enable: bool = "klamm.durable.writes.enable",
         klamm_producer_ids_per_hour_max: i64 = "klamm.producer.ids.per.hour.max",
         klamm_rack_subnets: Vec<String> = "klamm.rack.subnets",
         klamm_scrub_bytes_per_second: i64 = "klamm.scrub.bytes.per.second",
@@ -226,7 +228,7 @@ impl BrokerConfig {
             *dir = crate::absolute_log_dir(dir).to_string_lossy().into_owned();
         }
 
-        check_authorizer(layers)?;
+        guard_classes::check(layers)?;
         check_log(layers)?;
         check_replication(layers)?;
         config.check_connections(layers)?;
@@ -310,18 +312,6 @@ impl BrokerConfig {
             )
         })
     }
-}
-
-/// The one authorizer that exists here, by Kafka's name for it.
-const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-
-/// Refuses an unknown authorizer. A broker that ignored it would allow every request.
-fn check_authorizer(layers: &Layers) -> Result<(), Conflict> {
-    let class =
-        String::from_value(layers.value(table::known(Scope::Broker, "authorizer.class.name")));
-    require(class.is_empty() || class == STANDARD_AUTHORIZER, || {
-        format!("authorizer.class.name is {class}, but Klamm supports only {STANDARD_AUTHORIZER}")
-    })
 }
 
 fn check_log(layers: &Layers) -> Result<(), Conflict> {

@@ -9,6 +9,7 @@
 mod broker_config;
 mod conflict;
 mod group_config;
+mod guard_classes;
 mod layers;
 mod names;
 mod node_config;
@@ -37,6 +38,7 @@ pub mod value;
 pub use broker_config::BrokerConfig;
 pub use conflict::Conflict;
 pub use group_config::{ClientMetricsConfig, GroupConfig, IsolationLevel};
+pub use guard_classes::GuardClass;
 pub use layers::{Layers, Source, Values};
 pub use names::{Name, classify};
 pub use node_config::{Listener, NodeConfig, Roles, SecurityProtocol, absolute_log_dir};

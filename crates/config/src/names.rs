@@ -109,7 +109,6 @@ const REMOVED_PREFIXES: &[&str] = &[
 /// names of one row are alternatives to each other.
 const UNSAFE_TO_MISS: &[&[&str]] = &[
     &["authorizer.class.name"],
-    &["klamm.acl.wildcard.topics.only"],
     &["klamm.console.oidc.issuer.url"],
     &["klamm.console.read.only"],
     &["klamm.sasl.oauthbearer.groups.claim.name"],

@@ -19,7 +19,8 @@ command line (`--set name=value`). Its own settings start with `klamm.`. The aut
   A value for one broker overrides the cluster-wide value, which overrides the file. Topic and group settings can be
   changed at any time.
 - The **Klamm** column says whether a setting has an effect. *not needed* marks a setting that tunes something that
-  Klamm does not have, and *Java class* one that names a Java plug-in. Klamm ignores both kinds, and logs a warning.
+  Klamm does not have, and *Java class* one that names a Java plug-in. Klamm ignores both kinds, and logs a warning,
+  unless the description says that the node does not start.
 ";
 
 /// Returns the whole page, in Markdown.

@@ -99,7 +99,7 @@ pub enum Mode {
 pub enum Status {
     /// It does.
     Done,
-    /// Never, since it names a Java class; setting it gives a warning.
+    /// Never, since it names a Java class; setting it gives a warning, or an error if the class is a guard.
     JavaClass,
     /// Never, since what it tunes does not exist in Klamm; setting it gives a warning.
     Moot,

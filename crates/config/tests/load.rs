@@ -175,7 +175,7 @@ fn a_server_properties_file_works_as_it_is() {
 
 #[test]
 fn what_has_no_effect_is_told() {
-    let text = "num.io.threads=9\nnum.network.threads=3\nclient.quota.callback.class=a.B\nsuper.users=User:a\n\
+    let text = "num.io.threads=9\nnum.network.threads=3\nsasl.login.class=a.B\nsuper.users=User:a\n\
                 zookeeper.session.timeout.ms=1\nlistener.name.a.num.partitions=5\nnum.partitions=2\nnum.partitions=3\n";
     let loaded = load_file(text, Options::default()).unwrap();
     let warnings: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
@@ -187,7 +187,7 @@ fn what_has_no_effect_is_told() {
         texts,
         [
             ":7: num.partitions is set again later, which overrides this value",
-            ":3: client.quota.callback.class has no effect: Klamm loads no Java classes",
+            ":3: sasl.login.class has no effect: Klamm loads no Java classes",
             ":6: listener.name.a.num.partitions has no effect: set it for the node, without a \
              listener.name.<listener> prefix",
             ":1: num.io.threads has no effect: it does not apply to Klamm",
@@ -443,6 +443,26 @@ const CONFLICTS: &[(&str, &str)] = &[
         "authorizer.class.name=org.example.Mine",
         "authorizer.class.name is org.example.Mine, but Klamm supports only \
          org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    ),
+    (
+        "create.topic.policy.class.name=a.B",
+        "create.topic.policy.class.name is a.B, but Klamm cannot run Java classes, so its restrictions would not be \
+         enforced; remove the setting and use topic rules instead, see `klamm manual topic-rules`",
+    ),
+    (
+        "alter.config.policy.class.name=a.B",
+        "alter.config.policy.class.name is a.B, but Klamm cannot run Java classes, so its restrictions would not be \
+         enforced; remove the setting and use topic rules instead, see `klamm manual topic-rules`",
+    ),
+    (
+        "client.quota.callback.class=a.B",
+        "client.quota.callback.class is a.B, but Klamm cannot run Java classes, so its restrictions would not be \
+         enforced; remove the setting and use quotas for users and client ids instead, see `klamm manual quotas`",
+    ),
+    (
+        "security.providers=a.B",
+        "security.providers is a.B, but Klamm cannot run Java classes, so its restrictions would not be enforced; \
+         remove the setting and use the built-in TLS settings instead, see `klamm manual tls`",
     ),
     (
         "klamm.metrics.listener=9644",

@@ -43,8 +43,7 @@ class Rules(Case):
         return [(violation["topic"], violation["found"]) for violation in found]
 
     def test_the_commands_of_the_page_run(self):
-        self.start(settings={"create.topic.policy.class.name": "com.example.Policy"})
-        self.assertIn("klamm manual topic-rules", (self.folder / "node1.log").read_text())
+        self.start()
         self.sh("klamm topic create shop.old")
         self.assertIn("shop covers 1 topic", self.sh("".join(blocks("guides/operate/topic-rules.md"))))
         self.assertIn(

@@ -8,7 +8,6 @@ use klamm_text::providers::Unresolved;
 use crate::conflict::Conflict;
 use crate::setting::{Setting, Status};
 use crate::topic_config::did_you_mean;
-use crate::topic_rules::POLICY_CLASSES;
 use crate::value::InvalidValue;
 
 /// Where a setting was set.
@@ -68,8 +67,6 @@ pub enum Note {
     ListenerInCapitals,
     /// Its value is UTF-8, where Kafka reads ISO 8859-1.
     Misread,
-    /// It names a Java class whose work the rules for topics do.
-    PolicyClass,
 }
 
 impl fmt::Display for Warning {
@@ -101,10 +98,6 @@ impl fmt::Display for Note {
             Self::ListenerInCapitals => {
                 "has no effect: write the listener's name in lower case here"
             }
-            Self::PolicyClass => {
-                "has no effect, since Klamm runs no Java classes: write its checks as topic rules, see \
-                 `klamm manual topic-rules`"
-            }
             Self::Misread => {
                 "contains UTF-8, but is read as ISO 8859-1, as in Kafka: write \\u00fc for ü"
             }
@@ -117,7 +110,6 @@ impl Note {
     /// setting.
     pub fn of(setting: &Setting) -> Option<Self> {
         match setting.status {
-            _ if POLICY_CLASSES.contains(&setting.name) => Some(Self::PolicyClass),
             Status::Done => None,
             Status::JavaClass => Some(Self::JavaClass),
             Status::Moot => Some(Self::Moot),

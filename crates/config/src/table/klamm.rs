@@ -3,7 +3,7 @@
 use crate::setting::settings;
 
 settings! { pub(super) KLAMM:
-    boolean "klamm.acl.wildcard.topics.only" = "false", any, read_only, done:
+    boolean "klamm.acl.wildcard.topics.only" = "true", any, read_only, done:
         "Whether a [grant on all topics](acls.md#grants-on-all-topics) applies only to real topics, and not to \
          connectors, schema subjects, secrets, plug-ins or the web console's masked fields, whose permissions Klamm \
          also expresses as topic ACLs.";
@@ -80,10 +80,14 @@ settings! { pub(super) KLAMM:
         "Whether the controller fences a broker immediately if its ports refuse connections; with `false` it waits for \
          the session timeout, as Kafka does.";
     long "klamm.disk.free.bytes.min" = "1073741824", at_least(0), cluster_wide, done:
-        "A log directory is considered nearly full when its free space is below both this value and 5 % of its volume; \
-         0 disables the check.";
+        "A log directory is considered nearly full when its free space is below both this value and 5 % of its volume. \
+         A [nearly full disk](sick-nodes.md#free-space-on-a-full-disk) rejects producers' writes; 0 disables the check.";
     int "klamm.disk.timeout.ms" = "1500", at_least(0), cluster_wide, done:
         "A log directory is considered unresponsive if it completes no write for this long, and slow if it completes hardly any for twice as long; 0 disables the check.";
+    boolean "klamm.durable.writes.enable" = "true", any, read_only, done:
+        "Whether a leader that is the only in-sync replica syncs records before it commits them, and all other records \
+         are synced within about a second. With `false`, only `flush.messages` and `flush.ms` cause syncs, as in \
+         Kafka. See [durability](replication.md#durability).";
     boolean "klamm.log.cleaner.wait.for.replicas" = "true", any, cluster_wide, done:
         "Whether compaction keeps tombstones and transaction markers until every replica has them; with `false` an offline replica misses them, as in Kafka.";
     long "klamm.metadata.reserve.bytes" = "16777216", at_least(0), cluster_wide, done:

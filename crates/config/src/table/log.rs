@@ -12,9 +12,9 @@ settings! { pub(super) TOPICS:
     boolean "auto.create.topics.enable" = "true", any, read_only, done:
         "Create a topic when a client asks for one that does not exist.";
     class "create.topic.policy.class.name" = null, any, read_only, java:
-        "Java topic creation policy. Klamm does not load it; use [topic rules](topic-rules.md) instead.";
+        "Java topic creation policy. A node does not start if it is set; use [topic rules](topic-rules.md) instead.";
     class "alter.config.policy.class.name" = null, any, read_only, java:
-        "Java configuration change policy. Klamm does not load it; use [topic rules](topic-rules.md) instead.";
+        "Java configuration change policy. A node does not start if it is set; use [topic rules](topic-rules.md) instead.";
 }
 
 settings! { pub(super) LOG:

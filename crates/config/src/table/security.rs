@@ -9,8 +9,8 @@ settings! { pub(super) SECURITY:
         "Maximum lifetime of a SASL session before the client must re-authenticate; 0 means no limit.";
     int "sasl.server.max.receive.size" = "524288", any, read_only, done:
         "Largest message accepted during a SASL login.";
-    string "security.providers" = null, any, read_only, moot:
-        "Classes that provide security algorithms.";
+    string "security.providers" = null, any, read_only, java:
+        "Java classes that provide security algorithms. A node does not start if it is set.";
     class "principal.builder.class" = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", any, per_broker, done:
         "Class that builds the principal of an authenticated connection; only Kafka's built-in classes are accepted.";
     string "ssl.client.auth" = "none", one_of("required", "requested", "none"), per_broker, done:

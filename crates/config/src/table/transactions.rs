@@ -54,7 +54,7 @@ settings! { pub(super) QUOTAS:
     int "controller.quota.window.size.seconds" = "1", at_least(1), read_only, done:
         "Duration of each sample for controller mutation quotas.";
     class "client.quota.callback.class" = null, any, read_only, java:
-        "Java class that computes custom quotas; Klamm applies only the quotas stored in the cluster.";
+        "Java class that computes custom quotas. A node does not start if it is set; use [quotas](quotas.md) instead.";
     string "klamm.balance.replication.throttled.rates" = "", any, cluster_wide, done:
         "Internal record of the replication throttle rates that the automatic partition balancer has set, so that it \
          can remove them afterwards.";

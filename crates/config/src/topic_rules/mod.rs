@@ -30,11 +30,6 @@ use crate::value::Value;
 
 /// The controller tries every rule on each topic of a request.
 const RULES_MAX: usize = 500;
-/// The settings with which Kafka loads the Java classes that rules replace.
-pub const POLICY_CLASSES: [&str; 2] = [
-    "create.topic.policy.class.name",
-    "alter.config.policy.class.name",
-];
 /// The reason why a node's file and a single broker have no rules.
 pub(crate) const ONLY_FOR_THE_CLUSTER: &str = "a topic rule applies to the whole cluster; set it with `klamm config \
     set --cluster` or `klamm apply`";

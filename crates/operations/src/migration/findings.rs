@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use klamm_config::setting::{Kind, Scope};
-use klamm_config::topic_rules::{POLICY_CLASSES, is_clause};
-use klamm_config::{Name, classify, table};
+use klamm_config::topic_rules::is_clause;
+use klamm_config::{GuardClass, Name, classify, table};
 
 use super::{Inventory, SCHEMAS_TOPIC, Way};
 use crate::definitions::{ALL_BROKERS, has_rules};
@@ -157,20 +157,18 @@ impl Inventory {
         });
 
         let finding = |(name, class): (&String, &str)| {
-            // Klamm's rules for topics take the place of Kafka's policy plug-ins.
-            let advice = if POLICY_CLASSES.contains(&name.as_str()) {
-                "klamm manual topic-rules"
-            } else {
-                "klamm settings"
-            };
-            Finding::new(
-                Warning,
-                "java-class",
-                format!("{name} specifies the plug-in {class}"),
-            )
-            .because("Klamm does not load Java classes, so this plug-in will not run in the new cluster.")
-            .step("do without the plug-in, or use Klamm's equivalent setting:")
-            .run(advice)
+            let what = format!("{name} specifies the plug-in {class}");
+            let finding = Finding::new(Warning, "java-class", what);
+            match GuardClass::of(name) {
+                Some(guard) => finding
+                    .because("Klamm does not load Java classes, and a node with this setting does not start.")
+                    .step(format!("leave the setting out, and use {} instead:", guard.replacement))
+                    .run(format!("klamm manual {}", guard.page)),
+                None => finding
+                    .because("Klamm does not load Java classes, so this plug-in will not run in the new cluster.")
+                    .step("do without the plug-in, or use Klamm's equivalent setting:")
+                    .run("klamm settings"),
+            }
         };
         let mut findings: Vec<_> = foreign.map(finding).collect();
 

@@ -169,7 +169,7 @@ mod tests {
         let cases = [
             (
                 ResourceType::Broker,
-                "client.quota.callback.class",
+                "sasl.login.class",
                 Some(Note::JavaClass),
             ),
             (ResourceType::Broker, "num.io.threads", Some(Note::Moot)),
