@@ -1,16 +1,15 @@
 # shellcheck shell=bash
 # Sourced by .ci/long: chooses parts, runs them, and stores their verdicts. A part is a function PRODUCT/NAME.
-# The table is $KLAMM_VERDICTS, or proof/verdicts.md.
-verdicts=${KLAMM_VERDICTS:-proof/verdicts.md}
+# The table is $KLAMM_VERDICTS, or verdicts.md in the build folder.
+verdicts=${KLAMM_VERDICTS:-${CARGO_TARGET_DIR:?}/verdicts.md}
 
 # The variables that shorten a part.
 length_variables=(CHURN_SECONDS FIRE_SECONDS FUZZ_SECONDS LONG_LIFE_MINUTES SEEDS_PERCENT)
 
-# source_commit COMMIT: prints the last commit up to this one that changed more than the table. Otherwise committing a
-# failure would make a new version that has never failed.
-source_commit() { git log -1 --abbrev=8 --format=%h "$1" -- . ':!proof/verdicts.md'; }
+# source_commit COMMIT: prints its abbreviated id.
+source_commit() { git rev-parse --verify --short=8 "$1^{commit}"; }
 
-is_clean() { [[ -z $(git status --porcelain --untracked-files=normal -- . ':!proof/verdicts.md') ]]; }
+is_clean() { [[ -z $(git status --porcelain --untracked-files=normal) ]]; }
 
 # Prints the version of the sources, as `0.3.0 (fd11d00f)`.
 tested_sources() {
@@ -112,24 +111,16 @@ run_oldest() {
   done
 }
 
-# Commits the table, and nothing else that has changed.
-commit_verdicts() {
-  git add -- "$verdicts"
-  git diff --cached --quiet -- "$verdicts" ||
-    git commit --quiet --message 'proof: record the verdicts of long checks' -- "$verdicts"
-}
-
 refuse() { echo "$1" >&2 && exit 2; }
 
 # run_parts ARGUMENT..: acts on the command line of .ci/long. The array `release_parts` has the parts of `release`.
 run_parts() {
-  local minutes='' commits=false lists=false is_release=false parts chosen=() matches part
+  local minutes='' lists=false is_release=false parts chosen=() matches part
   mapfile -t parts < <(compgen -A function | grep / | LC_ALL=C sort)
   while (($#)); do
     case $1 in
       release) is_release=true ;;
       --list) lists=true ;;
-      --commit) commits=true ;;
       --oldest)
         [[ ${2:-} =~ ^[0-9]+$ ]] || refuse '--oldest needs a number of minutes'
         minutes=$((10#$2))
@@ -151,7 +142,6 @@ run_parts() {
     chosen=("${release_parts[@]:?}")
   fi
   [[ -z $minutes || ${#chosen[@]} == 0 ]] || refuse '--oldest chooses the parts itself'
-  [[ $commits == false || -z ${KLAMM_VERDICTS:-} ]] || refuse '--commit is for proof/verdicts.md, and not for KLAMM_VERDICTS'
 
   ((${#chosen[@]})) || chosen=("${parts[@]}")
   if $lists; then
@@ -167,6 +157,7 @@ run_parts() {
   sources=$(tested_sources)
   version=$(tested_version)
   failures=0
+  mkdir -p "$(dirname "$verdicts")"
   .ci/verdicts "$verdicts" keep release "${parts[@]}"
 
   if $is_release; then
@@ -179,7 +170,6 @@ run_parts() {
     done
   fi
 
-  ! $commits || commit_verdicts
   printf '\n%-34s %-15s %7s\n' part verdict seconds
   cat "$this_run/verdicts"
   echo "$failures failed at $version; $verdicts has the latest verdict of every part"

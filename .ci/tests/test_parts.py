@@ -24,13 +24,14 @@ run_parts "$@"
 class Repository(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for folder in (".ci", "proof", "tmp"):
+        for folder in (".ci", "tmp"):
             (self.root / folder).mkdir()
         for script in ("parts.sh", "verdicts"):
             shutil.copy(SCRIPTS / script, self.root / ".ci")
         (self.root / "Cargo.toml").write_text('version = "1.2.3"\n')
         (self.root / ".gitignore").write_text("/tmp\n")
         self.variables = {"PATH": os.environ["PATH"], "HOME": str(self.root), "TMPDIR": str(self.root / "tmp")}
+        self.variables["CARGO_TARGET_DIR"] = str(self.root / "tmp")
 
         self.git("init")
         self.git("config", "user.name", "test")
@@ -56,7 +57,7 @@ class Repository(unittest.TestCase):
         return [line.split()[1] for line in lines if line.startswith("==== ")]
 
     def rows(self):
-        lines = (self.root / "proof/verdicts.md").read_text().splitlines()
+        lines = (self.root / "tmp/verdicts.md").read_text().splitlines()
         rows = ([cell.strip(" `") for cell in line.split("|")] for line in lines if line.startswith("| `"))
         return {row[1]: row[2:-1] for row in rows}
 
@@ -70,7 +71,7 @@ class Repository(unittest.TestCase):
 
     def earlier_runs(self, *rows):
         lines = (f"| `{part}` | passed | 1.0.0 | {seconds} | {ended} | 1 |\n" for part, seconds, ended in rows)
-        (self.root / "proof/verdicts.md").write_text("".join(lines))
+        (self.root / "tmp/verdicts.md").write_text("".join(lines))
 
 
 class Parts(Repository):
@@ -125,12 +126,6 @@ class Parts(Repository):
         self.assertEqual((done.returncode, done.stdout.split()), (143, ["====", "b/other"]))
         self.assertEqual(self.table()["b/other"], ("unfinished", self.version))
 
-    def test_only_the_table_is_committed_also_after_a_failure(self):
-        (self.root / "new.rs").touch()
-        self.git("add", "new.rs")
-        self.assertEqual(self.long("--commit", "b/bad").returncode, 1)
-        self.assertEqual(self.git("show", "--name-only", "--format="), "proof/verdicts.md")
-
     def test_wrong_arguments_run_nothing(self):
         wrong_parts = [("a/good", "a/god"), ("a/good b/bad",), ("*",), ("release", "a")]
         wrong_times = [("--oldest",), ("--oldest", "x"), ("--oldest", "1", "a"), ("--oldest", "1", "release")]
@@ -169,13 +164,12 @@ class Release(Repository):
         for version in [self.version, "1.2.3", "1.2.3 (0123abcd)"]:
             self.assert_rejected(f"is klamm {version};", KLAMM_BINARY=self.binary(version))
 
-    def test_a_commit_of_the_table_needs_no_new_binary(self):
-        self.assertEqual(self.release("--commit"), (0, "passed"))
+    def test_a_binary_may_name_its_commit_in_full(self):
         for version in [self.version, f"1.2.3 ({self.git('rev-parse', 'HEAD')})"]:
             self.assertEqual(self.release(KLAMM_BINARY=self.binary(version)), (0, "passed"))
 
     def test_only_a_change_of_the_sources_clears_a_failure(self):
-        self.assertEqual(self.release("--commit", ALSO="false"), (1, "FAILED"))
+        self.assertEqual(self.release(ALSO="false"), (1, "FAILED"))
         self.assertEqual(self.release(KLAMM_BINARY=self.binary(self.version)), (1, "FAILED"))
         self.commit_a_change()
         self.assertEqual(self.release(), (0, "passed"))

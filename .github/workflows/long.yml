@@ -1,4 +1,4 @@
-# Runs the parts of .ci/long that have waited longest, and commits their verdicts to proof/verdicts.md.
+# Runs the parts of .ci/long that have waited longest, and keeps their verdicts as an artifact.
 # It also checks the dependencies for security advisories.
 name: long
 
@@ -8,7 +8,7 @@ on:
   workflow_dispatch:
 
 permissions:
-  contents: write
+  contents: read
 
 # Two runs would choose the same parts.
 concurrency: long
@@ -17,8 +17,6 @@ jobs:
   advisories:
     runs-on: ubuntu-24.04
     container: rust:1.100-bookworm
-    permissions:
-      contents: read
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
@@ -44,15 +42,22 @@ jobs:
           cache: long
       - name: Fetch Strimzi, whose operators one part builds
         run: git clone --quiet --filter=blob:none https://github.com/strimzi/strimzi-kafka-operator "$RUNNER_TEMP/strimzi"
-      # The step ends before the job does, so that the verdicts are committed after a part that hangs, too.
-      - run: STRIMZI_SOURCE=$RUNNER_TEMP/strimzi .ci/long --oldest 150
+      # A cache cannot be overwritten, so each run saves a new one, and restores the latest.
+      - uses: actions/cache/restore@v4
+        with:
+          path: /tmp/verdicts.md
+          key: verdicts-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: verdicts-
+      # The step ends before the job does, so that the verdicts are kept after a part that hangs, too.
+      - run: STRIMZI_SOURCE=$RUNNER_TEMP/strimzi KLAMM_VERDICTS=/tmp/verdicts.md .ci/long --oldest 150
         timeout-minutes: 335
       - if: always()
-        shell: bash
-        run: |
-          git config user.name "$GITHUB_WORKFLOW"
-          git config user.email "$GITHUB_WORKFLOW@localhost"
-          source .ci/parts.sh
-          commit_verdicts
-          git pull --rebase --autostash
-          git push
+        uses: actions/cache/save@v4
+        with:
+          path: /tmp/verdicts.md
+          key: verdicts-${{ github.run_id }}-${{ github.run_attempt }}
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: verdicts
+          path: /tmp/verdicts.md
