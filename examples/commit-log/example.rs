@@ -24,7 +24,10 @@ impl Replica {
         // Every replica needs every record, and keeps its own offset.
         config.group_id = None;
         let log = Consumer::new(config)?;
-        log.assign([(TopicPartition::new(topic, 0), StartAt::Offset(state.next_offset))])?;
+        log.assign([(
+            TopicPartition::new(topic, 0),
+            StartAt::Offset(state.next_offset),
+        )])?;
         Ok(Self { name, state, log })
     }
 
@@ -39,21 +42,37 @@ impl Replica {
             };
             self.state.next_offset = record.offset() + 1;
         }
-        println!("  replica {} applied {first} to {offset}: {:?}", self.name, self.state.data);
+        println!(
+            "  replica {} applied {first} to {offset}: {:?}",
+            self.name, self.state.data
+        );
         Ok(())
     }
 }
 
 /// Commits a write, and returns its offset. A record without a value deletes its key.
 async fn write(log: &Producer, topic: &str, key: &str, value: Option<&str>) -> Result<i64> {
-    let record = ProducerRecord { value: value.map(str::as_bytes), ..ProducerRecord::new(topic).key(key) };
-    let offset = log.send(record).await?.await?.offset.ok_or("the broker named no offset")?;
-    println!("  offset {offset}: {key} = {}", value.unwrap_or("(deleted)"));
+    let record = ProducerRecord {
+        value: value.map(str::as_bytes),
+        ..ProducerRecord::new(topic).key(key)
+    };
+    let offset = log
+        .send(record)
+        .await?
+        .await?
+        .offset
+        .ok_or("the broker named no offset")?;
+    println!(
+        "  offset {offset}: {key} = {}",
+        value.unwrap_or("(deleted)")
+    );
     Ok(offset)
 }
 
 pub(crate) async fn run(demo: &Demo) -> Result {
-    let topic = &demo.topic("store", 1, &[("cleanup.policy", "compact")]).await?;
+    let topic = &demo
+        .topic("store", 1, &[("cleanup.policy", "compact")])
+        .await?;
     let log = demo.producer(&[("acks", "all")])?;
 
     println!("Replicas A and B follow the log");
@@ -73,6 +92,10 @@ pub(crate) async fn run(demo: &Demo) -> Result {
     a.catch_up(offset).await?;
 
     println!("\nB returns with its snapshot, and C joins with nothing");
-    Replica::start(demo, topic, 'B', snapshot)?.catch_up(offset).await?;
-    Replica::start(demo, topic, 'C', Snapshot::default())?.catch_up(offset).await
+    Replica::start(demo, topic, 'B', snapshot)?
+        .catch_up(offset)
+        .await?;
+    Replica::start(demo, topic, 'C', Snapshot::default())?
+        .catch_up(offset)
+        .await
 }

@@ -26,19 +26,27 @@ struct Booked {
 }
 
 pub(crate) async fn run(demo: &Demo) -> Result {
-    let topic = demo.topic("ledger", PARTITIONS, &[("retention.ms", "-1")]).await?;
+    let topic = demo
+        .topic("ledger", PARTITIONS, &[("retention.ms", "-1")])
+        .await?;
     book(demo, &topic).await?;
     let events = replay(demo, &topic).await?;
 
     println!("\nStatement of checking");
     let mut balance = 0;
-    for Booked { day, other, amount, .. } in events.iter().filter(|event| event.account == "checking") {
+    for Booked {
+        day, other, amount, ..
+    } in events.iter().filter(|event| event.account == "checking")
+    {
         balance += amount;
         println!("  day {day:>2}  {other:<9}{amount:>+6}{balance:>7}");
     }
     for day in [2, 31] {
         let mut balances = BTreeMap::new();
-        for event in events.iter().filter(|event| event.day <= day && event.account != "employer") {
+        for event in events
+            .iter()
+            .filter(|event| event.day <= day && event.account != "employer")
+        {
             *balances.entry(event.account.clone()).or_default() += event.amount;
         }
         println!("\nBalances on day {day}\n{}", bar_chart(balances));
@@ -52,9 +60,16 @@ async fn book(demo: &Demo, topic: &str) -> Result {
     producer.init_transactions().await?;
     for (day, from, to, amount) in TRANSFERS {
         let append = async |account: &str, other: &str, amount| -> Result {
-            let event =
-                serde_json::to_vec(&Booked { day, account: account.into(), other: other.into(), amount })?;
-            producer.send(ProducerRecord::new(topic).key(account).value(&event)).await?.await?;
+            let event = serde_json::to_vec(&Booked {
+                day,
+                account: account.into(),
+                other: other.into(),
+                amount,
+            })?;
+            producer
+                .send(ProducerRecord::new(topic).key(account).value(&event))
+                .await?
+                .await?;
             Ok(())
         };
         producer.begin_transaction()?;
@@ -68,12 +83,17 @@ async fn book(demo: &Demo, topic: &str) -> Result {
         }
     }
     // Starting over waits until readers of every partition can see the last commit.
-    Ok(demo.producer(&[("transactional.id", &demo.name("bookkeeper"))])?.init_transactions().await?)
+    Ok(demo
+        .producer(&[("transactional.id", &demo.name("bookkeeper"))])?
+        .init_transactions()
+        .await?)
 }
 
 async fn replay(demo: &Demo, topic: &str) -> Result<Vec<Booked>> {
     let mut consumer = demo.consumer("auditor")?;
-    consumer.assign((0..PARTITIONS).map(|index| (TopicPartition::new(topic, index), StartAt::Earliest)))?;
+    consumer.assign(
+        (0..PARTITIONS).map(|index| (TopicPartition::new(topic, index), StartAt::Earliest)),
+    )?;
     let (mut events, mut ended) = (Vec::new(), 0);
     while ended < PARTITIONS {
         match consumer.next().await? {

@@ -9,17 +9,30 @@ use klamm_examples::{Demo, Result, bar_chart, text};
 const REQUESTS: i64 = 2000;
 
 pub(crate) async fn run(demo: &Demo) -> Result {
-    let shipped = tokio::try_join!(ship(demo, "gateway"), ship(demo, "orders"), ship(demo, "payments"))?;
+    let shipped = tokio::try_join!(
+        ship(demo, "gateway"),
+        ship(demo, "orders"),
+        ship(demo, "payments")
+    )?;
 
     let (reader, prefix) = (demo.consumer("tracer")?, demo.name("logs."));
     reader.subscribe_matching(move |topic| topic.starts_with(&prefix))?;
     let (mut services, mut requests) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
     for _ in 0..shipped.0 + shipped.1 + shipped.2 {
         let line = reader.recv().await?;
-        let service = line.topic().rsplit('.').next().unwrap_or_default().to_owned();
+        let service = line
+            .topic()
+            .rsplit('.')
+            .next()
+            .unwrap_or_default()
+            .to_owned();
         let request = text(line.header("request-id"));
         *services.entry(service.clone()).or_default() += 1;
-        requests.entry(request).or_default().push((line.timestamp_ms(), service, text(line.value())));
+        requests.entry(request).or_default().push((
+            line.timestamp_ms(),
+            service,
+            text(line.value()),
+        ));
     }
 
     println!("Lines by service\n{}", bar_chart(services));
@@ -37,15 +50,30 @@ pub(crate) async fn run(demo: &Demo) -> Result {
 
 /// Sends a service's log in large, compressed batches. Returns the number of lines.
 async fn ship(demo: &Demo, service: &str) -> Result<usize> {
-    let topic = demo.topic(&format!("logs.{service}"), 2, &[("retention.ms", "86400000")]).await?;
-    let settings = [("compression.type", "zstd"), ("linger.ms", "100"), ("batch.size", "262144")];
+    let topic = demo
+        .topic(
+            &format!("logs.{service}"),
+            2,
+            &[("retention.ms", "86400000")],
+        )
+        .await?;
+    let settings = [
+        ("compression.type", "zstd"),
+        ("linger.ms", "100"),
+        ("batch.size", "262144"),
+    ];
     let (mut sink, mut count) = (demo.producer(&settings)?.sink(), 0);
     for request in 0..REQUESTS {
         let began_ms = demo.now_ms - (REQUESTS - request) * 10;
         for (after_ms, line) in log(service, request == 1337) {
-            let record =
-                OwnedRecord::new(topic.as_str()).header("request-id", request.to_string()).value(*line);
-            sink.feed(OwnedRecord { timestamp_ms: Some(began_ms + after_ms), ..record }).await?;
+            let record = OwnedRecord::new(topic.as_str())
+                .header("request-id", request.to_string())
+                .value(*line);
+            sink.feed(OwnedRecord {
+                timestamp_ms: Some(began_ms + after_ms),
+                ..record
+            })
+            .await?;
             count += 1;
         }
     }
@@ -61,6 +89,9 @@ fn log(service: &str, fails: bool) -> &'static [(i64, &'static str)] {
         ("orders", false) => &[(4, "INFO  stock reserved")],
         ("orders", true) => &[(4, "INFO  stock reserved"), (2015, "WARN  stock released")],
         (_, false) => &[(41, "INFO  card charged")],
-        (_, true) => &[(1009, "WARN  the bank is silent, retrying"), (2011, "ERROR the bank timed out")],
+        (_, true) => &[
+            (1009, "WARN  the bank is silent, retrying"),
+            (2011, "ERROR the bank timed out"),
+        ],
     }
 }

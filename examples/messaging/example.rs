@@ -22,10 +22,16 @@ const MAILS: [&str; 8] = [
 
 pub(crate) async fn run(demo: &Demo) -> Result {
     let topic = demo.topic("mails", 1, &[]).await?;
-    let from_oldest =
-        AlterConfig { name: "share.auto.offset.reset".into(), change: ConfigChange::Set("earliest".into()) };
+    let from_oldest = AlterConfig {
+        name: "share.auto.offset.reset".into(),
+        change: ConfigChange::Set("earliest".into()),
+    };
     let group = ConfigResource::group(demo.name("mailers"));
-    demo.admin.alter_configs(&[(group, vec![from_oldest])], false).await?.remove(0).1?;
+    demo.admin
+        .alter_configs(&[(group, vec![from_oldest])], false)
+        .await?
+        .remove(0)
+        .1?;
 
     let finished = watch::Sender::new(0);
     let workers = try_join_all((1..=3).map(|worker| work(demo, &topic, worker, &finished)));
@@ -38,7 +44,10 @@ async fn enqueue(demo: &Demo, topic: &str) -> Result {
     let producer = demo.producer(&[])?;
     for address in MAILS {
         tokio::time::sleep(Duration::from_millis(150)).await;
-        producer.send(ProducerRecord::new(topic).value(address)).await?.await?;
+        producer
+            .send(ProducerRecord::new(topic).value(address))
+            .await?
+            .await?;
     }
     Ok(())
 }
@@ -58,7 +67,8 @@ async fn work(demo: &Demo, topic: &str, worker: u32, finished: &watch::Sender<us
             let (outcome, remark) = send_mail(&address, attempt).await;
             println!("worker {worker}  {address:<15} attempt {attempt}: {remark}");
             consumer.acknowledge(mail.offset, outcome);
-            finished.send_modify(|count| *count += usize::from(outcome != Acknowledgement::Release));
+            finished
+                .send_modify(|count| *count += usize::from(outcome != Acknowledgement::Release));
         }
         consumer.commit().await?;
     }
@@ -70,7 +80,9 @@ async fn send_mail(address: &str, attempt: i16) -> (Acknowledgement, &'static st
     tokio::time::sleep(Duration::from_millis(200)).await;
     match address.split_once('@') {
         None => (Acknowledgement::Reject, "rejected for good"),
-        Some((_, "busy.test")) if attempt < 3 => (Acknowledgement::Release, "busy, back into the queue"),
+        Some((_, "busy.test")) if attempt < 3 => {
+            (Acknowledgement::Release, "busy, back into the queue")
+        }
         Some(_) => (Acknowledgement::Accept, "sent"),
     }
 }

@@ -13,7 +13,10 @@ const SAMPLES: i64 = 6 * 40;
 const ALERT_MS: i64 = 250;
 
 pub(crate) async fn run(demo: &Demo) -> Result {
-    let (samples, peaks) = (demo.topic("latency", 2, &[]).await?, demo.topic("peaks", 2, &[]).await?);
+    let (samples, peaks) = (
+        demo.topic("latency", 2, &[]).await?,
+        demo.topic("peaks", 2, &[]).await?,
+    );
     report(demo, &samples).await?;
 
     let builder = StreamsBuilder::new();
@@ -33,7 +36,10 @@ pub(crate) async fn run(demo: &Demo) -> Result {
         let update = dashboard.recv().await?;
         let minute = Windowed::<String>::serde().deserialize(update.key().unwrap_or_default())?;
         let peak_ms = i64::serde().deserialize(update.value().unwrap_or_default())?;
-        hosts.entry(minute.key).or_default().insert(minute.window.start, peak_ms);
+        hosts
+            .entry(minute.key)
+            .or_default()
+            .insert(minute.window.start, peak_ms);
     }
     println!("Peak latency in each of the last 40 minutes");
     hosts.iter().for_each(|(host, minutes)| draw(host, minutes));
@@ -51,16 +57,31 @@ async fn report(demo: &Demo, topic: &str) -> Result {
             ("web-3", minute) => minute * minute / 5,
             _ => 0,
         };
-        let record =
-            OwnedRecord::new(topic).key(host).value((trouble_ms + dice.below(60) as i64).to_be_bytes());
-        sink.feed(OwnedRecord { timestamp_ms: Some(first_ms + sample * 10_000), ..record }).await?;
+        let record = OwnedRecord::new(topic)
+            .key(host)
+            .value((trouble_ms + dice.below(60) as i64).to_be_bytes());
+        sink.feed(OwnedRecord {
+            timestamp_ms: Some(first_ms + sample * 10_000),
+            ..record
+        })
+        .await?;
     }
     Ok(sink.close().await?)
 }
 
 fn draw(host: &str, minutes: &BTreeMap<i64, i64>) {
     let bar = |peak_ms: &i64| "▁▂▃▄▅▆▇".chars().nth(*peak_ms as usize / 50).unwrap_or('█');
-    let slow = minutes.values().filter(|peak_ms| **peak_ms > ALERT_MS).count();
-    let verdict = if slow == 0 { "ok".to_owned() } else { format!("{slow} minutes above {ALERT_MS} ms") };
-    println!("  {host:<6}{}  {verdict}", String::from_iter(minutes.values().map(bar)));
+    let slow = minutes
+        .values()
+        .filter(|peak_ms| **peak_ms > ALERT_MS)
+        .count();
+    let verdict = if slow == 0 {
+        "ok".to_owned()
+    } else {
+        format!("{slow} minutes above {ALERT_MS} ms")
+    };
+    println!(
+        "  {host:<6}{}  {verdict}",
+        String::from_iter(minutes.values().map(bar))
+    );
 }

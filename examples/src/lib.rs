@@ -2,7 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use klamm_client::{Admin, AdminConfig, Consumer, ConsumerConfig, NewTopic, Producer, ProducerConfig};
+use klamm_client::{
+    Admin, AdminConfig, Consumer, ConsumerConfig, NewTopic, Producer, ProducerConfig,
+};
 use klamm_embedded::Broker;
 use klamm_streams::StreamsConfig;
 use tempfile::TempDir;
@@ -25,12 +27,19 @@ impl Demo {
     /// Uses the cluster at an address, or starts a broker.
     pub fn new(address: Option<String>) -> Result<Self> {
         let broker = address.is_none().then(Broker::start);
-        let servers =
-            broker.as_ref().map_or(address.unwrap_or_default(), |it| it.bootstrap_servers().to_owned());
+        let servers = broker.as_ref().map_or(address.unwrap_or_default(), |it| {
+            it.bootstrap_servers().to_owned()
+        });
         let mut config = AdminConfig::new(&servers)?;
         config.client.refusal_timeout_ms = Some(2000);
         let now_ms = UNIX_EPOCH.elapsed()?.as_millis() as i64;
-        Ok(Self { admin: Admin::new(config), now_ms, servers, state: TempDir::new()?, broker })
+        Ok(Self {
+            admin: Admin::new(config),
+            now_ms,
+            servers,
+            state: TempDir::new()?,
+            broker,
+        })
     }
 
     /// Returns whether the broker runs in this process.
@@ -44,10 +53,26 @@ impl Demo {
     }
 
     /// Creates a topic, and returns its full name.
-    pub async fn topic(&self, name: &str, partitions: i32, settings: &[(&str, &str)]) -> Result<String> {
-        let configs = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let topic = NewTopic { partitions: Some(partitions), configs, ..NewTopic::new(self.name(name)) };
-        self.admin.create_topics(&[topic], false).await?.remove(0).1?;
+    pub async fn topic(
+        &self,
+        name: &str,
+        partitions: i32,
+        settings: &[(&str, &str)],
+    ) -> Result<String> {
+        let configs = settings
+            .iter()
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
+        let topic = NewTopic {
+            partitions: Some(partitions),
+            configs,
+            ..NewTopic::new(self.name(name))
+        };
+        self.admin
+            .create_topics(&[topic], false)
+            .await?
+            .remove(0)
+            .1?;
         Ok(self.name(name))
     }
 
@@ -89,7 +114,10 @@ pub struct Dice(u64);
 impl Dice {
     /// Returns a number below `bound`.
     pub fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % bound
     }
 }
@@ -104,8 +132,11 @@ pub fn bar_chart(rows: impl IntoIterator<Item = (String, i64)>) -> String {
     let mut rows = Vec::from_iter(rows);
     rows.sort_by_key(|(_, value)| -value);
     let bar = |value: i64| "█".repeat((value * 40 / rows[0].1.max(1)) as usize);
-    Vec::from_iter(rows.iter().map(|(label, value)| format!("  {label:<12}{value:>7} {}", bar(*value))))
-        .join("\n")
+    Vec::from_iter(
+        rows.iter()
+            .map(|(label, value)| format!("  {label:<12}{value:>7} {}", bar(*value))),
+    )
+    .join("\n")
 }
 
 /// The guides need the client, the registry and a broker, and only this package has all three.

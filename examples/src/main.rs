@@ -1,5 +1,9 @@
 //! Runs one of the seven use cases. They share a binary, so that the broker is linked only once.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "examples print their results")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "examples print their results"
+)]
 
 #[path = "../activity-tracking/example.rs"]
 mod activity_tracking;
@@ -50,7 +54,9 @@ enum Example {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let Err(error) = run(Arguments::parse()).await else { return ExitCode::SUCCESS };
+    let Err(error) = run(Arguments::parse()).await else {
+        return ExitCode::SUCCESS;
+    };
     eprintln!("error: {error}");
     ExitCode::FAILURE
 }
@@ -67,7 +73,10 @@ async fn run(arguments: Arguments) -> Result {
         Example::CommitLog => commit_log::run(&demo).await?,
     }
     if !demo.is_embedded() {
-        eprintln!("\nThe topics and groups {} stay in the cluster.", demo.name("*"));
+        eprintln!(
+            "\nThe topics and groups {} stay in the cluster.",
+            demo.name("*")
+        );
     }
     Ok(())
 }

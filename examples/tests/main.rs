@@ -1,6 +1,5 @@
 //! The tests of the examples and of the Rust tutorial.
 
-#[rustfmt::skip]
 mod examples;
 mod rolling_deployment;
 mod tutorial;

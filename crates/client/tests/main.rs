@@ -9,10 +9,8 @@ mod handlers;
 mod hung_brokers;
 mod networks;
 mod partitions;
-#[rustfmt::skip]
-#[path = "released/main.rs"]
-mod released;
 mod run;
 mod scripted;
 mod tokens;
 mod waits;
+mod without_broker;

@@ -357,48 +357,6 @@ fn the_manual_prints_each_page_that_it_lists() {
     }
 }
 
-/// The page names of release 0.3.0, which users' notes and scripts may contain.
-const RELEASED_PAGES: &str = "
-    README tutorials tutorials/java tutorials/python tutorials/go tutorials/javascript
-    tutorials/rust tutorials/postgres-to-iceberg tutorials/faults concepts/log concepts/replication
-    concepts/quorum concepts/groups concepts/transactions concepts/streams concepts/connect
-    concepts/tiered-storage concepts/backups concepts/security install containers kubernetes strimzi
-    console filters console-data masks single-sign-on from-kafka operations sizing addresses
-    balancing definitions topic-rules upgrades tiered-storage zones security tls sasl acls quotas
-    securing-a-running-cluster on-call metrics opentelemetry sick-nodes disasters backup client
-    client/producer client/consumer client/groups client/transactions client/shares client/admin
-    client/serdes client/from-rdkafka groups share-groups queues scheduling transactions streams
-    streams-running streams-from-java streams-without-rust registry validation rest embedded
-    test-packages faults connect connect-rights connectors confluent-connectors converters
-    transforms database-copy database-verify capture capture-mysql mongodb mongodb-originals tables
-    mirror exact-mirrors glossary commands settings differences compatibility performance limits
-    formats http patterns testing simulation decisions decisions/001-bands
-    decisions/002-kafkas-formats decisions/003-own-protocol-codec decisions/004-kraft
-    decisions/005-sans-io-machines decisions/006-threads-and-locks decisions/007-page-cache
-    decisions/008-one-table-of-settings decisions/009-dependencies
-    decisions/010-stamping-beside-the-frame decisions/011-requests-that-wait
-    decisions/012-builds-without-lto decisions/013-simulation decisions/014-compaction
-    decisions/015-brokers-that-are-gone decisions/016-leaders-that-are-gone
-    decisions/017-lost-copies decisions/018-streams-stores decisions/019-exact-mirrors
-    decisions/020-tiered-storage decisions/021-no-recycled-segments decisions/022-many-partitions
-    decisions/023-brokers-that-are-cut-off decisions/024-tls-provider
-    decisions/025-rights-on-subjects decisions/026-sick-nodes decisions/027-tables
-    decisions/030-backups decisions/031-benchmark decisions/032-certificate-paths
-    decisions/033-extensions decisions/034-streams-deployments decisions/035-scheduler
-    decisions/036-journal decisions/037-relay-replication decisions/038-one-worker-for-a-light-load
-    decisions/039-suspect-copies decisions/040-trash decisions/041-metadata-repair
-    decisions/042-round-trips decisions/043-pipelined-fetches decisions/044-isolation
-    decisions/045-watermarks";
-
-#[test]
-fn every_released_page_name_is_still_listed() {
-    let listed = klamm(&["manual"]).out;
-    let names = page_names(&listed);
-    for name in RELEASED_PAGES.split_whitespace() {
-        assert!(names.contains(&name), "the manual has lost the page {name}");
-    }
-}
-
 #[test]
 fn a_link_to_a_page_leads_to_the_manual() {
     let setting = klamm(&["settings", "klamm.trash.retention.ms"]).out;

@@ -8,7 +8,8 @@
 use std::io::Write;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Event, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+    Consumer, ConsumerConfig, Event, Producer, ProducerConfig, ProducerRecord, StartAt,
+    TopicPartition,
 };
 use klamm_registry::{Client, Deserializer, Payload, Schema, SchemaType, Serializer};
 
@@ -25,14 +26,28 @@ struct Order {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let argument = |index| std::env::args().nth(index).ok_or("usage: orders BROKERS REGISTRY_URL");
+    let argument = |index| {
+        std::env::args()
+            .nth(index)
+            .ok_or("usage: orders BROKERS REGISTRY_URL")
+    };
     let (brokers, registry) = (argument(1)?, Client::new(&argument(2)?)?);
 
-    let serializer =
-        Serializer::register(&registry, "orders-value", &Schema::new(SchemaType::Avro, ORDER)).await?;
-    let value = serializer.serialize(&Order { id: 1, note: Some("a gift".to_owned()) })?;
+    let serializer = Serializer::register(
+        &registry,
+        "orders-value",
+        &Schema::new(SchemaType::Avro, ORDER),
+    )
+    .await?;
+    let value = serializer.serialize(&Order {
+        id: 1,
+        note: Some("a gift".to_owned()),
+    })?;
     let producer = Producer::new(ProducerConfig::new(&brokers)?)?;
-    producer.send(ProducerRecord::new("orders").partition(0).value(&value)).await?.await?;
+    producer
+        .send(ProducerRecord::new("orders").partition(0).value(&value))
+        .await?
+        .await?;
 
     let mut deserializer = Deserializer::new(registry);
     let mut consumer = Consumer::new(ConsumerConfig::new(&brokers)?)?;
@@ -40,7 +55,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Event::Records(records) = consumer.next().await? {
         for record in &records {
             if let Some(payload) = Payload::value_of(&record?) {
-                writeln!(std::io::stdout(), "{:?}", deserializer.deserialize::<Order>(payload).await?)?;
+                writeln!(
+                    std::io::stdout(),
+                    "{:?}",
+                    deserializer.deserialize::<Order>(payload).await?
+                )?;
             }
         }
     }

@@ -16,22 +16,30 @@ async fn main() -> Result<(), BoxError> {
     let demo = Demo::new(&["order-events"]).await?;
 
     let builder = StreamsBuilder::new();
-    builder.stream::<String, String>("order-events").group_by_key().aggregate(
-        String::new,
-        |_order, event, state| match (state.as_str(), event.as_str()) {
-            (_, "placed") => "waits for payment".to_owned(),
-            ("waits for payment", "paid") => "is being packed".to_owned(),
-            ("is being packed", "shipped") => "is on its way".to_owned(),
-            _ => format!("needs a look: {event} was not expected"),
-        },
-        "orders",
-    );
+    builder
+        .stream::<String, String>("order-events")
+        .group_by_key()
+        .aggregate(
+            String::new,
+            |_order, event, state| match (state.as_str(), event.as_str()) {
+                (_, "placed") => "waits for payment".to_owned(),
+                ("waits for payment", "paid") => "is being packed".to_owned(),
+                ("is being packed", "shipped") => "is on its way".to_owned(),
+                _ => format!("needs a look: {event} was not expected"),
+            },
+            "orders",
+        );
     let streams = Streams::start(builder.build()?, demo.config("orders")).await?;
 
     let sent = demo
         .send(
             "order-events",
-            &[("7", "placed", 0), ("8", "placed", 1), ("7", "paid", 2), ("7", "shipped", 3)],
+            &[
+                ("7", "placed", 0),
+                ("8", "placed", 1),
+                ("7", "paid", 2),
+                ("7", "shipped", 3),
+            ],
         )
         .await?;
     // The bound makes sure that each answer reflects the events above.
@@ -39,7 +47,9 @@ async fn main() -> Result<(), BoxError> {
     for order in ["7", "8"] {
         let state = loop {
             match orders.get(order.to_owned()).await {
-                Err(QueryError::NotUpToBound(_)) => tokio::time::sleep(Duration::from_millis(10)).await,
+                Err(QueryError::NotUpToBound(_)) => {
+                    tokio::time::sleep(Duration::from_millis(10)).await
+                }
                 answer => break answer?.value.unwrap_or_default(),
             }
         };

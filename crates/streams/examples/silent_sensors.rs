@@ -73,6 +73,7 @@ async fn main() -> Result<(), BoxError> {
 
     let readings = [("cellar", "12.1", 0), ("roof", "21.7", 0)];
     let show = |sensor: String, message: String| format!("{sensor}: {message}");
-    demo.print("silent-sensors", 2, demo.send("readings", &readings), show).await?;
+    demo.print("silent-sensors", 2, demo.send("readings", &readings), show)
+        .await?;
     Ok(streams.close().await?)
 }
