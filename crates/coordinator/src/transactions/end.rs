@@ -121,20 +121,17 @@ impl TransactionShard {
         // transaction once more, to give it another id.
         let needs_id = current.producer_epoch == i16::MAX && !current.state.is_commit();
         match current.state {
-            TransactionState::CompleteCommit | TransactionState::CompleteAbort
-                if is_repeated && !needs_id =>
-            {
-                if current.state.is_commit() == ending.is_commit {
-                    Ok(Decision::Repeated)
-                } else {
-                    Err(ErrorCode::INVALID_TXN_STATE)
-                }
+            // The coordinator has aborted the transaction, since a retry never changes its outcome.
+            // Clients recover from this error, as they do below transaction version 2.
+            TransactionState::CompleteAbort if is_repeated && ending.is_commit => {
+                Err(ErrorCode::PRODUCER_FENCED)
             }
-            // Only an open transaction can commit. An abort without one still raises the epoch,
-            // which fences requests in flight.
-            state if state != TransactionState::Ongoing && ending.is_commit => {
+            TransactionState::CompleteCommit if is_repeated && !ending.is_commit => {
                 Err(ErrorCode::INVALID_TXN_STATE)
             }
+            _ if is_repeated && !needs_id => Ok(Decision::Repeated),
+            // An empty transaction ends through the log too. That fences requests in flight, and a
+            // deposed coordinator, which has missed the partitions, fails with a retriable error.
             _ => {
                 // If the caller had no unused id at hand, the error makes the client try again.
                 let next_producer_id = if current.is_epoch_exhausted() {

@@ -246,7 +246,7 @@ fn a_time_out_in_the_last_epoch_leads_to_another_producer_id() {
     it.run_timers();
     let markers = it.take_markers();
     it.write_markers(&markers, true);
-    assert_eq!(it.end("t", last, true), Err(ErrorCode::INVALID_TXN_STATE));
+    assert_eq!(it.end("t", last, true), Err(ErrorCode::PRODUCER_FENCED));
     let next = it.end("t", last, false).unwrap();
     assert!(next.0 != last.0 && next.1 == 0, "{next:?}");
     it.run_timers();
@@ -323,4 +323,51 @@ fn a_transaction_with_a_short_timeout_is_aborted_on_time() {
         assert_eq!(states_after(1), ["PrepareAbort", "Ongoing"]);
         assert_eq!(states_after(1_000), ["PrepareAbort", "PrepareAbort"]);
     }
+}
+
+#[test]
+fn a_commit_after_the_coordinators_abort_is_fenced_in_every_version() {
+    for version in [0, 1, 2] {
+        let mut coordinator = Coordinator::new(version);
+        let producer = coordinator.init("t", None).unwrap();
+        coordinator.add("t", producer, "a");
+        coordinator.now_ms += 75_000;
+        coordinator.run_timers();
+        let markers = coordinator.take_markers();
+        coordinator.write_markers(&markers, true);
+
+        for _ in 0..2 {
+            assert_eq!(
+                coordinator.end("t", producer, true),
+                Err(ErrorCode::PRODUCER_FENCED)
+            );
+            assert_eq!(coordinator.state("t"), "CompleteAbort");
+            coordinator.fail_over();
+        }
+    }
+}
+
+#[test]
+fn an_empty_transaction_commits_through_the_log() {
+    let mut coordinator = Coordinator::new(2);
+    let mut producer = coordinator.init("t", None).unwrap();
+    // A commit follows each of Empty, CompleteCommit and CompleteAbort.
+    for is_commit in [true, true, false, true] {
+        let next = coordinator.end("t", producer, is_commit).unwrap();
+        assert_eq!(next, (producer.0, producer.1 + 1));
+        let markers = coordinator.take_markers();
+        assert!(markers.iter().all(|marker| marker.partitions.is_empty()));
+        coordinator.write_markers(&markers, true);
+        coordinator.run_timers();
+        assert_eq!(coordinator.end("t", producer, is_commit), Ok(next));
+        producer = next;
+    }
+    assert_eq!(coordinator.state("t"), "CompleteCommit");
+
+    // A deposed coordinator has missed the open transaction, and cannot write.
+    coordinator.append_error = Some(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(
+        coordinator.end("t", producer, true),
+        Err(ErrorCode::NOT_COORDINATOR)
+    );
 }
