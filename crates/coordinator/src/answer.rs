@@ -167,6 +167,18 @@ impl Response {
         Self::DeleteShareGroupOffsets(Box::new((response, None)))
     }
 
+    /// Maps an error of the log to the error that this response's client expects.
+    pub(crate) fn error_for(&self, log_error: ErrorCode) -> ErrorCode {
+        match (self, log_error) {
+            // All offsets of a commit are written in one batch.
+            (
+                Self::OffsetCommit(_),
+                ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE,
+            ) => ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
+            _ => coordinator_error(log_error),
+        }
+    }
+
     /// Returns the response to send instead if the records behind this one could not be committed.
     pub(crate) fn into_failure(self, error: ErrorCode) -> Self {
         match self {

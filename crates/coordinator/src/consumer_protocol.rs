@@ -69,6 +69,18 @@ pub(crate) fn write_assignment(
     writer.into_bytes()
 }
 
+/// Returns the partitions that a member reported as owned when it joined.
+pub(crate) fn owned_partitions(
+    subscription: &ConsumerProtocolSubscription<'_>,
+    cluster: &ClusterView,
+) -> Partitions {
+    let owned = subscription.owned_partitions.iter();
+    by_id(
+        owned.map(|topic| (&*topic.topic, &*topic.partitions)),
+        cluster,
+    )
+}
+
 /// Partitions that a member names by topic, by the topics' ids. Topics that do not exist are left out.
 pub(crate) fn by_id<'t>(
     topics: impl Iterator<Item = (&'t str, &'t [i32])>,

@@ -215,15 +215,6 @@ impl MigrationPolicy {
     }
 }
 
-impl ConsumerGroupSettings {
-    pub(crate) fn default_assignor(&self) -> ConsumerAssignor {
-        self.assignors
-            .first()
-            .copied()
-            .unwrap_or(ConsumerAssignor::Uniform)
-    }
-}
-
 impl Default for ConsumerGroupSettings {
     fn default() -> Self {
         Self {

@@ -280,14 +280,9 @@ impl<'g> Assignment<'g> {
 
     /// Gives a standby task to a member that has the state already. Returns whether there was one.
     fn give_copy_to_owner(&mut self, task: &TaskId) -> bool {
-        let has_room = |all: &Self, member: usize| all.counts[member] < all.quota.share;
         let previous = self.previous.get(task).copied();
-        let previous =
-            previous.filter(|&member| !self.has_task(member, task) && has_room(self, member));
-        let copy = || {
-            self.least_loaded_copy(task, Role::Standby)
-                .filter(|&member| has_room(self, member))
-        };
+        let previous = previous.filter(|&member| self.may_take(member, task, Role::Standby));
+        let copy = || self.least_loaded_copy(task, Role::Standby);
         let Some(member) = previous.or_else(copy) else {
             return false;
         };
@@ -314,16 +309,22 @@ impl<'g> Assignment<'g> {
         is_given
     }
 
-    fn has_task(&self, member: usize, task: &TaskId) -> bool {
-        self.processes[self.process_of[member]].tasks.contains(task)
+    /// Whether the member is below its fair share, and its process has no such task yet.
+    fn may_take(&self, member: usize, task: &TaskId, role: Role) -> bool {
+        let quota = match role {
+            Role::Active => &self.active_quota,
+            Role::Standby => &self.quota,
+        };
+        self.counts[member] < quota.share
+            && !self.processes[self.process_of[member]].tasks.contains(task)
     }
 
-    /// Returns a member with a copy of the task's state. A later one replaces an earlier one only
-    /// if both its process and the member itself are less loaded.
+    /// Returns a member that has a copy of the task's state and may take the task. A later one
+    /// replaces an earlier one only if both its process and the member itself are less loaded.
     fn least_loaded_copy(&self, task: &TaskId, role: Role) -> Option<usize> {
         let mut best: Option<(usize, f64, i64)> = None;
         for &member in self.copies.get(task)? {
-            if role == Role::Standby && self.has_task(member, task) {
+            if !self.may_take(member, task, role) {
                 continue;
             }
             let load = self.processes[self.process_of[member]].load();

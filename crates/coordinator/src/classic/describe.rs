@@ -7,8 +7,8 @@ use super::group::{ClassicGroup, GroupState};
 use super::member::Member;
 
 impl ClassicGroup {
-    /// The members' metadata is shown only for a stable group, since other states have no settled
-    /// protocol.
+    /// The members' metadata and assignments are shown only for a stable group. Other states have no
+    /// settled protocol, and eager members have revoked their partitions.
     pub(crate) fn describe(&self) -> DescribedGroup<'static> {
         let protocol = if self.state == GroupState::Stable {
             self.protocol_name.as_deref()
@@ -24,7 +24,9 @@ impl ClassicGroup {
                 .map_or(&[][..], |name| member.metadata(name))
                 .to_vec()
                 .into(),
-            member_assignment: member.assignment.clone().into(),
+            member_assignment: protocol
+                .map_or_else(Vec::new, |_| member.assignment.clone())
+                .into(),
         };
 
         DescribedGroup {

@@ -127,11 +127,6 @@ impl ClassicGroup {
         &self.id
     }
 
-    /// Whether the group only holds offsets: a commit created it, not a join.
-    pub(crate) fn is_simple(&self) -> bool {
-        self.protocol_type.is_none() && self.is_unused()
-    }
-
     /// Whether the group has neither members nor pending members.
     pub(crate) fn is_unused(&self) -> bool {
         self.is_empty() && self.pending_members.is_empty()

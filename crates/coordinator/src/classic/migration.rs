@@ -23,8 +23,6 @@ pub(crate) struct MigratedMember<'m> {
     pub(crate) session_timeout_ms: i32,
     /// Name and metadata of each assignor that it offers.
     pub(crate) protocols: Vec<(Box<str>, Box<[u8]>)>,
-    /// Its metadata for the group's assignor. Set only for members that leave a classic group.
-    pub(crate) metadata: &'m [u8],
     /// As the leader wrote it; only of members that leave a classic group.
     pub(crate) assignment: &'m [u8],
 }
@@ -38,17 +36,12 @@ impl ClassicGroup {
         self.generation
     }
 
-    /// Returns all members. If the group has not chosen an assignor yet, each member's preferred
-    /// one is used.
+    /// Returns all members. The group's assignor comes first among each member's own, because a
+    /// consumer group expects a SyncGroup to name the first, and reads the subscription from it.
     pub(crate) fn migrated_members(&self) -> impl Iterator<Item = MigratedMember<'_>> {
         self.members.values().map(|member| {
-            let offered = &member.subscription.protocols;
-            let preferred = offered.first().map(|protocol| &*protocol.name);
-            let chosen = self
-                .protocol_name
-                .as_deref()
-                .or(preferred)
-                .unwrap_or_default();
+            let mut offered: Vec<&Protocol> = member.subscription.protocols.iter().collect();
+            offered.sort_by_key(|protocol| self.protocol_name.as_ref() != Some(&protocol.name));
 
             MigratedMember {
                 id: &member.id,
@@ -61,7 +54,6 @@ impl ClassicGroup {
                     .iter()
                     .map(|protocol| (protocol.name.clone(), protocol.metadata.clone()))
                     .collect(),
-                metadata: member.metadata(chosen),
                 assignment: &member.assignment,
             }
         })
@@ -81,7 +73,7 @@ impl ClassicGroup {
             }
         }
 
-        self.withdraw_assignment(turn, ErrorCode::REBALANCE_IN_PROGRESS);
+        self.fail_syncs(turn, ErrorCode::REBALANCE_IN_PROGRESS);
     }
 
     /// The classic group of members that leave a consumer group. `assignment` gives the bytes for a member id
@@ -110,6 +102,14 @@ impl ClassicGroup {
             member.assignment = assignment(&member.id, version);
         }
         group
+    }
+
+    /// Whether the group's assignor is each member's first, which a consumer group has told it to use.
+    pub(crate) fn is_protocol_preferred_by_all(&self) -> bool {
+        self.members.values().all(|member| {
+            let preferred = member.subscription.protocols.first();
+            preferred.map(|protocol| &protocol.name) == self.protocol_name.as_ref()
+        })
     }
 
     /// The group with the assignment that its members have.

@@ -41,7 +41,7 @@ impl ClassicGroup {
     pub(crate) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: String) {
         self.rebalance_reason.get_or_insert(reason);
         if self.state == GroupState::CompletingRebalance {
-            self.withdraw_assignment(turn, ErrorCode::REBALANCE_IN_PROGRESS);
+            self.fail_syncs(turn, ErrorCode::REBALANCE_IN_PROGRESS);
         }
         self.pending_sync.clear();
         self.sync_timer = None;
@@ -242,14 +242,14 @@ impl ClassicGroup {
         });
     }
 
-    /// Clears the assignment, and answers every waiting SyncGroup with `error`.
-    pub(super) fn withdraw_assignment(&mut self, turn: &mut Turn<'_>, error: ErrorCode) {
+    /// Answers every waiting SyncGroup with `error`. The last assignment stays, because cooperative
+    /// members still read it, and a conversion to a consumer group must know that.
+    pub(super) fn fail_syncs(&mut self, turn: &mut Turn<'_>, error: ErrorCode) {
         let member_ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for member_id in member_ids {
             let Some(member) = self.members.get_mut(&member_id) else {
                 continue;
             };
-            member.assignment.clear();
             if let Some(parked) = member.parked_sync.take() {
                 turn.answer_sync(parked, sync_error(error));
                 self.hear_from(turn, &member_id);

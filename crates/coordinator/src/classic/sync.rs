@@ -61,7 +61,9 @@ impl ClassicGroup {
             request.protocol_name.as_deref(),
             self.protocol_name.as_deref(),
         );
-        if inconsistent {
+        // A rebalance chooses the protocol again. After a downgrade, a member may still name the one
+        // that the consumer group has told it, and this error would be fatal for it.
+        if inconsistent && self.state != GroupState::PreparingRebalance {
             Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
         } else {
             Ok(())
@@ -140,7 +142,7 @@ impl ClassicGroup {
         error: ErrorCode,
     ) {
         if self.awaits_assignment(request) {
-            self.withdraw_assignment(turn, error);
+            self.fail_syncs(turn, error);
             self.prepare_rebalance(turn, format!("the assignment could not be stored: {error}"));
         }
     }

@@ -124,9 +124,9 @@ impl Draft<'_> {
         }
         // The member takes a step towards its target, unless a downgrade finds the target out of date. The classic
         // group then rebalances instead.
-        let rebalances = self.state.assignment_epoch < self.state.epoch;
-        if !is_downgrade || !rebalances {
-            let owned = owned_by(&offered, surroundings.cluster);
+        let is_outdated = self.state.assignment_epoch < self.state.epoch;
+        if !is_downgrade || !is_outdated {
+            let owned = consumer_protocol::owned_partitions(&offered, surroundings.cluster);
             self.reconcile(surroundings, &member_id, Some(&owned), has_changed)?;
         }
 
@@ -134,7 +134,7 @@ impl Draft<'_> {
         Ok(if is_downgrade {
             ClassicJoinOutcome::Downgraded {
                 response,
-                downgrade: self.downgrade(surroundings, rebalances),
+                downgrade: self.downgrade(surroundings, is_outdated),
             }
         } else {
             ClassicJoinOutcome::Joined {
@@ -142,6 +142,16 @@ impl Draft<'_> {
                 records: self.records,
             }
         })
+    }
+
+    /// Begins the next epoch if the group's topics have changed. Returns the records, and the group's
+    /// epoch after them.
+    pub(crate) fn check_topics(
+        mut self,
+        cluster: &mut ClusterView,
+    ) -> (Vec<CoordinatorRecord<'static>>, i32) {
+        self.advance_epoch(cluster, /* is_asked_for */ false);
+        (self.records, self.state.epoch)
     }
 
     pub(crate) fn has_only_classic_members(&self) -> bool {
@@ -392,15 +402,4 @@ fn subscription_of(
         assignor: old.assignor.clone(),
         classic: Some(Arc::new(classic)),
     }
-}
-
-fn owned_by(
-    offered: &ConsumerProtocolSubscription<'_>,
-    cluster: &ClusterView,
-) -> crate::assignor::Partitions {
-    let owned = offered
-        .owned_partitions
-        .iter()
-        .map(|topic| (&*topic.topic, &*topic.partitions));
-    consumer_protocol::by_id(owned, cluster)
 }

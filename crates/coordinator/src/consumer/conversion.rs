@@ -4,16 +4,22 @@
 //! An upgrade happens when a member of the consumer protocol joins a classic consumer group. A
 //! downgrade happens when the last such member leaves. The epoch continues from the generation, and
 //! the generation from the epoch, so members notice the change.
+//!
+//! Either can happen in the middle of a rebalance. Both carry over every partition that a member may
+//! still read, so that no other member gets it meanwhile.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use klamm_protocol::Uuid;
 
 use super::draft::{Draft, GroupContext};
 use super::error::Refusal;
-use super::member::{ClassicMember, Member, MemberState, Subscription};
+use super::member::{ClassicMember, EpochedPartitions, Member, MemberState, Subscription};
 use super::record;
-use super::state::StoredConsumerGroup;
+use super::state::{FIRST_EPOCH, StoredConsumerGroup};
 use crate::assignor::Partitions;
-use crate::classic::{ClassicGroup, MigratedMember};
+use crate::classic::{ClassicGroup, GroupState, MigratedMember};
 use crate::cluster::ClusterView;
 use crate::consumer_protocol;
 use crate::record::CoordinatorRecord;
@@ -25,6 +31,16 @@ pub(crate) struct Downgrade {
     pub(crate) group: Box<ClassicGroup>,
     /// Whether its members have to join again.
     pub(crate) rebalances: bool,
+}
+
+/// A member of a classic group, with the partitions that it may be reading.
+struct Arrival {
+    id: Arc<str>,
+    subscription: Subscription,
+    /// Its part of the leader's last assignment.
+    assigned: Partitions,
+    /// The partitions that its last JoinGroup reported as owned.
+    reported: Partitions,
 }
 
 impl<'g> Draft<'g> {
@@ -52,45 +68,86 @@ impl<'g> Draft<'g> {
             ));
         }
 
-        let mut members = Vec::new();
+        let mut arrivals = Vec::new();
         for member in classic.migrated_members() {
-            members.push(upgraded(
-                &member,
-                classic.generation(),
-                surroundings.cluster,
-            )?);
+            arrivals.push(arrival(&member, surroundings.cluster)?);
         }
 
         // A draft is a group with the records that create it. The first one deletes the classic group.
         let mut draft = Self::new(group_id, vec![CoordinatorRecord::group_tombstone(group_id)]);
-        draft.write_upgraded(&members, classic.generation(), surroundings.cluster);
+        draft.write_upgraded(arrivals, classic, surroundings.cluster);
         Ok(draft)
     }
 
     fn write_upgraded(
         &mut self,
-        members: &[(Member, Partitions)],
-        generation: i32,
+        mut arrivals: Vec<Arrival>,
+        classic: &ClassicGroup,
         cluster: &mut ClusterView,
     ) {
-        for (member, _) in members {
+        for arrival in &arrivals {
             self.write(record::subscription(
                 self.group_id,
-                &member.id,
-                &member.subscription,
+                &arrival.id,
+                &arrival.subscription,
             ));
         }
 
-        let metadata_hash = cluster.hash_of(self.state.subscriptions.topics());
-        self.write(record::epoch(self.group_id, generation, metadata_hash));
-        for (member, target) in members {
-            self.write(record::target(self.group_id, &member.id, target));
+        // All assignments are claimed before any report, since a report is older than the assignment
+        // that followed it.
+        let mut claimed = BTreeSet::new();
+        let mut has_overlap = false;
+        for arrival in &mut arrivals {
+            let unclaimed = claim(&arrival.assigned, &mut claimed);
+            has_overlap |= unclaimed != arrival.assigned;
+            arrival.assigned = unclaimed;
         }
-        self.write(record::target_epoch(self.group_id, generation, 0));
 
-        for (member, _) in members {
-            self.write(record::current(self.group_id, member));
+        // The generation becomes the members' epoch, so they go on without a rebalance. Epoch 0 is
+        // reserved for joining members.
+        let epoch = classic.generation().max(FIRST_EPOCH);
+        let is_outdated = classic.state() != GroupState::Stable
+            || has_overlap
+            || self.has_unassigned(&claimed, cluster);
+        let metadata_hash = cluster.hash_of(self.state.subscriptions.topics());
+        let group_epoch = epoch + i32::from(is_outdated);
+        self.write(record::epoch(self.group_id, group_epoch, metadata_hash));
+        for arrival in &arrivals {
+            self.write(record::target(
+                self.group_id,
+                &arrival.id,
+                &arrival.assigned,
+            ));
         }
+        self.write(record::target_epoch(self.group_id, epoch, 0));
+
+        for arrival in arrivals {
+            // A partition that moves in a cooperative rebalance is in no assignment. Its owner reads it
+            // until it has fetched its own.
+            let revoking = claim(&arrival.reported, &mut claimed);
+            let member = Member {
+                id: arrival.id,
+                subscription: arrival.subscription,
+                epoch,
+                previous_epoch: epoch,
+                state: if revoking.is_empty() {
+                    MemberState::Stable
+                } else {
+                    MemberState::UnrevokedPartitions
+                },
+                assigned: with_epoch(&arrival.assigned, epoch),
+                revoking: with_epoch(&revoking, epoch),
+            };
+            self.write(record::current(self.group_id, &member));
+        }
+    }
+
+    /// Whether a subscribed topic has a partition outside `assigned`.
+    fn has_unassigned(&self, assigned: &BTreeSet<(Uuid, i32)>, cluster: &ClusterView) -> bool {
+        let names = self.state.subscriptions.topics();
+        names.filter_map(|name| cluster.topic(name)).any(|topic| {
+            (0..topic.partition_count() as i32).any(|index| !assigned.contains(&(topic.id, index)))
+        })
     }
 
     /// Whether the group, as it is now, may become a classic one.
@@ -107,11 +164,12 @@ impl<'g> Draft<'g> {
     }
 
     /// Returns the classic group of the same members, all of which `may_downgrade` has found to be classic.
-    /// `rebalances` says that they have to join again. Without it, each is assigned its target.
+    /// They have to join again if the target assignment `is_outdated`, if one has not reached it, or if
+    /// one was told another assignor than the group chooses.
     pub(super) fn downgrade(
         mut self,
         surroundings: &GroupContext<'_>,
-        rebalances: bool,
+        is_outdated: bool,
     ) -> Downgrade {
         let members = self
             .state
@@ -122,12 +180,14 @@ impl<'g> Draft<'g> {
 
         // Members that have to join again keep reading their partitions until then, so no other
         // member may get those meanwhile.
-        let assigned = |member_id: &str| match self.state.members.get(member_id) {
-            Some(member) if rebalances => Arc::new(member.held_partitions()),
-            _ => self.state.target(member_id),
-        };
         let assignment = |member_id: &str, version: i16| {
-            consumer_protocol::write_assignment(&assigned(member_id), version, surroundings.cluster)
+            let member = self.state.members.get(member_id);
+            let held = member.map(|member| member.held_partitions());
+            consumer_protocol::write_assignment(
+                &held.unwrap_or_default(),
+                version,
+                surroundings.cluster,
+            )
         };
         let group = ClassicGroup::migrated(
             self.group_id.into(),
@@ -136,6 +196,14 @@ impl<'g> Draft<'g> {
             surroundings.now.wall_ms,
             assignment,
         );
+
+        let epoch = self.state.assignment_epoch;
+        let is_reconciled = self
+            .state
+            .members
+            .values()
+            .all(|member| member.has_reached(epoch));
+        let rebalances = is_outdated || !is_reconciled || !group.is_protocol_preferred_by_all();
 
         self.records.extend(tombstones(self.group_id, &self.state));
         self.records.push(group.present_record());
@@ -175,18 +243,17 @@ pub(crate) fn tombstones(
     records
 }
 
-/// Converts a member of a classic group, and returns it with its partitions. The generation becomes
-/// its epoch, so it keeps them without a rebalance.
-fn upgraded(
-    member: &MigratedMember<'_>,
-    generation: i32,
-    cluster: &ClusterView,
-) -> Result<(Member, Partitions), Refusal> {
+/// Reads the subscription and the assignment of a classic group's member.
+fn arrival(member: &MigratedMember<'_>, cluster: &ClusterView) -> Result<Arrival, Refusal> {
     let unreadable =
         Refusal::NotConvertible("a member's subscription or assignment cannot be read");
-    let subscription =
-        consumer_protocol::read_subscription(member.metadata).ok_or(unreadable.clone())?;
+    let subscription = member
+        .protocols
+        .first()
+        .and_then(|(_, metadata)| consumer_protocol::read_subscription(metadata))
+        .ok_or(unreadable.clone())?;
     let assigned = assigned(member.assignment, cluster).ok_or(unreadable)??;
+    let reported = consumer_protocol::owned_partitions(&subscription, cluster);
 
     let classic = ClassicMember {
         session_timeout_ms: member.session_timeout_ms,
@@ -213,23 +280,48 @@ fn upgraded(
         ..Subscription::default()
     };
 
-    // Each partition is stored with the epoch in which it was assigned.
-    let epoched = assigned.iter().map(|(topic, indexes)| {
-        (
-            *topic,
-            indexes.iter().map(|index| (*index, generation)).collect(),
-        )
-    });
-    let upgraded = Member {
+    Ok(Arrival {
         id: Arc::clone(member.id),
         subscription,
-        epoch: generation,
-        previous_epoch: generation,
-        state: MemberState::Stable,
-        assigned: epoched.collect(),
-        revoking: Default::default(),
-    };
-    Ok((upgraded, assigned))
+        assigned: existing(assigned, cluster),
+        reported: existing(reported, cluster),
+    })
+}
+
+/// Drops the partitions that do not exist. Classic members know topics by name, and a topic may have
+/// been recreated with fewer partitions.
+fn existing(mut partitions: Partitions, cluster: &ClusterView) -> Partitions {
+    partitions.retain(|id, indexes| {
+        let count = cluster
+            .topic_by_id(*id)
+            .map_or(0, |topic| topic.partition_count() as i32);
+        indexes.retain(|index| (0..count).contains(index));
+        !indexes.is_empty()
+    });
+    partitions
+}
+
+/// Returns those of `partitions` that are not `claimed` yet, and claims them.
+fn claim(partitions: &Partitions, claimed: &mut BTreeSet<(Uuid, i32)>) -> Partitions {
+    let mut unclaimed = Partitions::new();
+    for (topic, indexes) in partitions {
+        for index in indexes {
+            if claimed.insert((*topic, *index)) {
+                unclaimed.entry(*topic).or_default().insert(*index);
+            }
+        }
+    }
+    unclaimed
+}
+
+fn with_epoch(partitions: &Partitions, epoch: i32) -> EpochedPartitions {
+    let epoched = partitions.iter().map(|(topic, indexes)| {
+        (
+            *topic,
+            indexes.iter().map(|index| (*index, epoch)).collect(),
+        )
+    });
+    epoched.collect()
 }
 
 /// Returns the partitions that a classic member was assigned; `None` if they cannot be read. Fails
@@ -266,7 +358,6 @@ fn downgraded(member: &Member) -> Option<MigratedMember<'_>> {
         rebalance_timeout_ms: member.subscription.rebalance_timeout_ms,
         session_timeout_ms: classic.session_timeout_ms,
         protocols: classic.protocols.clone(),
-        metadata: &[],
         assignment: &[],
     })
 }

@@ -11,24 +11,21 @@ use super::member::Member;
 use crate::assignor::Partitions;
 use crate::cluster::ClusterView;
 use crate::record::CoordinatorRecord;
+use crate::settings::ConsumerGroupSettings;
 
 impl ConsumerGroup {
     pub(crate) fn describe(
         &self,
-        default_assignor: &str,
+        settings: &ConsumerGroupSettings,
         cluster: &ClusterView,
     ) -> DescribedGroup<'static> {
-        let assignor = self
-            .state
-            .subscriptions
-            .preferred_assignor()
-            .unwrap_or(default_assignor);
+        let assignor = self.state.subscriptions.preferred_assignor(settings);
         DescribedGroup {
             group_id: self.id.to_string().into(),
             group_state: self.state().name().into(),
             group_epoch: self.state.epoch,
             assignment_epoch: self.state.assignment_epoch,
-            assignor_name: assignor.to_owned().into(),
+            assignor_name: assignor.name().into(),
             members: self
                 .state
                 .members

@@ -202,6 +202,18 @@ impl Draft<'_> {
             };
         };
 
+        let has_other_instance =
+            |known: &Arc<Member>| known.subscription.instance_id.as_deref() != Some(instance_id);
+        if is_joining
+            && self
+                .state
+                .members
+                .get(member_id)
+                .is_some_and(has_other_instance)
+        {
+            return Err(Refusal::Invalid("a member cannot change its instance id"));
+        }
+
         let holder = self.state.static_member(instance_id).cloned();
         match holder {
             None if is_joining => Ok(Arc::new(Member::new(Arc::clone(member_id)))),
@@ -211,7 +223,7 @@ impl Draft<'_> {
             Some(holder) if is_joining && (holder.is_classic() || holder.epoch == AWAY_EPOCH) => {
                 Ok(self.replace_static_member(&holder, member_id))
             }
-            // The holder itself joins again if it was fenced, or if the response to its join was lost. Kafka 4.4
+            // The holder itself joins again if it was fenced, or if the response to its join was lost. Kafka 4.4.0
             // answers `UNRELEASED_INSTANCE_ID` then, which is fatal for its clients.
             Some(holder) if holder.id == *member_id => {
                 check_epoch(&holder, request.member_epoch, owned)?;
@@ -260,16 +272,7 @@ impl Draft<'_> {
         let names_changed = old.topics != subscription.topics;
 
         // The group uses the assignor that most members ask for, so this member's record may change it.
-        let default = surroundings.settings.consumer.default_assignor().name();
-        let preferred = |draft: &Self| -> Box<str> {
-            draft
-                .state
-                .subscriptions
-                .preferred_assignor()
-                .unwrap_or(default)
-                .into()
-        };
-        let preferred_before = preferred(self);
+        let assignor_before = self.assignor(surroundings);
 
         let is_new = !self.state.members.contains_key(&member.id);
         if is_new || *old != subscription {
@@ -285,7 +288,7 @@ impl Draft<'_> {
         Ok(Resubscription {
             names_changed,
             regex,
-            assignor_changed: preferred(self) != preferred_before,
+            assignor_changed: self.assignor(surroundings) != assignor_before,
         })
     }
 

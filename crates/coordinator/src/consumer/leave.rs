@@ -114,7 +114,7 @@ impl Draft<'_> {
         }
 
         if had_consumer_protocol && self.may_downgrade(surroundings) {
-            return Departure::Downgrade(self.downgrade(surroundings, /* rebalances */ true));
+            return Departure::Downgrade(self.downgrade(surroundings, /* is_outdated */ true));
         }
 
         // The new epoch makes a later heartbeat assign the freed partitions. Its record has a hash of the

@@ -119,8 +119,10 @@ impl Draft<'_> {
             if self.state.subscriptions.regex_count(regex) == 0 {
                 continue;
             }
-            let old = self.state.regexes.get(regex).cloned().unwrap_or_default();
-            has_other_topics |= old.topics != resolved.topics;
+            // A new expression counts even if it matches nothing. Its member has released other topics,
+            // and its heartbeat has left the new epoch to this step.
+            let old = self.state.regexes.get(regex);
+            has_other_topics |= old.is_none_or(|old| old.topics != resolved.topics);
             self.write(record::regex(self.group_id, regex, resolved));
         }
 

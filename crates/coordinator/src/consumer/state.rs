@@ -15,7 +15,7 @@ use crate::assignor::Partitions;
 use crate::cluster::ClusterView;
 
 /// The epoch of a group that nothing has happened in, and of its assignment.
-const FIRST_EPOCH: i32 = 1;
+pub(super) const FIRST_EPOCH: i32 = 1;
 
 /// The topics that a regular expression stands for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,9 +1,12 @@
 //! Counts of a group's subscriptions. Joins and leaves update them, so that no step walks over all members.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::member::{Member, Subscription};
+use crate::assignor::ConsumerAssignor;
+use crate::settings::ConsumerGroupSettings;
 
 /// How often a topic is subscribed to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -133,12 +136,13 @@ impl Subscriptions {
         }
     }
 
-    /// The assignor that most members want; among equals the last by name. `None` if nobody says.
-    pub(crate) fn preferred_assignor(&self) -> Option<&str> {
-        self.assignors
-            .iter()
-            .max_by_key(|(_, count)| **count)
-            .map(|(name, _)| &**name)
+    /// Returns the configured assignor that most members want; among equals the first in the settings.
+    pub(crate) fn preferred_assignor(&self, settings: &ConsumerGroupSettings) -> ConsumerAssignor {
+        let votes = |assignor: &ConsumerAssignor| self.assignors.get(assignor.name()).copied();
+        let configured = settings.assignors.iter().copied();
+        configured
+            .min_by_key(|assignor| Reverse(votes(assignor)))
+            .unwrap_or(ConsumerAssignor::Uniform)
     }
 
     /// How many members use the classic protocol.

@@ -97,12 +97,8 @@ impl Draft<'_> {
     }
 
     pub(crate) fn assignor(&self, surroundings: &GroupContext<'_>) -> ConsumerAssignor {
-        let preferred = self
-            .state
-            .subscriptions
-            .preferred_assignor()
-            .and_then(ConsumerAssignor::from_name);
-        preferred.unwrap_or_else(|| surroundings.settings.consumer.default_assignor())
+        let settings = &surroundings.settings.consumer;
+        self.state.subscriptions.preferred_assignor(settings)
     }
 
     /// Returns the assignor's input: each member with the ids of its topics and its last target, and the partition

@@ -382,28 +382,39 @@ impl Shard {
         self.write_and_answer(Step::default(), Vec::new(), answer, context.now)
     }
 
-    /// Heartbeat to a consumer group.
+    /// Heartbeat to a consumer group. Returns its error code, and the write that begins a new epoch if
+    /// the group's topics have changed. Classic members have no leader here that would notice that.
     pub(super) fn heartbeat_consumer_group(
         &mut self,
         context: &RequestContext<'_>,
         request: &HeartbeatRequest<'_>,
-    ) -> ErrorCode {
+    ) -> (ErrorCode, Option<Write<'static>>) {
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         let Some(Group::Consumer(group)) = self.groups.get_mut(&*request.group_id) else {
-            return ErrorCode::UNKNOWN_MEMBER_ID;
+            return (ErrorCode::UNKNOWN_MEMBER_ID, None);
         };
 
-        let refusal = group.heartbeat_classic(request).err();
-        if refusal.is_none() || refusal == Some(Refusal::RebalanceInProgress) {
-            // A classic member has its own session timeout, so the default is not used.
-            group.hear_from(&mut turn, &request.member_id, 0);
-            // A join starts no job while another runs or the assignment interval lasts.
-            self.job_candidate = Some(Arc::clone(group.id()));
+        let error_code = match group.heartbeat_classic(request) {
+            Ok(()) => ErrorCode::NONE,
+            Err(Refusal::RebalanceInProgress) => {
+                group.await_rejoin(&mut turn, &request.member_id);
+                ErrorCode::REBALANCE_IN_PROGRESS
+            }
+            Err(refusal) => return (refusal.code(), None),
+        };
+        // A classic member has its own session timeout, so the default is not used.
+        group.hear_from(&mut turn, &request.member_id, 0);
+        // A join starts no job while another runs or the assignment interval lasts.
+        self.job_candidate = Some(Arc::clone(group.id()));
+
+        let changes = self.cluster.changes();
+        if !group.needs_check(changes) {
+            return (error_code, None);
         }
-        if refusal == Some(Refusal::RebalanceInProgress) {
-            group.await_rejoin(&mut turn, &request.member_id);
-        }
-        refusal.map_or(ErrorCode::NONE, |refusal| refusal.code())
+        let (records, epoch) = group.draft().check_topics(&mut self.cluster);
+        group.note_check(changes, epoch);
+        let write = (!records.is_empty()).then(|| Write::new(records, Completion::Nothing));
+        (error_code, write)
     }
 
     /// LeaveGroup to a consumer group.
@@ -434,10 +445,11 @@ impl Shard {
     /// ConsumerGroupDescribe 0–1, for one group.
     #[must_use]
     pub fn describe_consumer_group(&self, group_id: &str) -> DescribedGroup<'static> {
-        let default_assignor = self.settings.consumer.default_assignor().name();
         let (error_code, reason) = match self.groups.get(group_id) {
             _ if self.unavailable().is_some() => (self.unavailable().unwrap_or_default(), None),
-            Some(Group::Consumer(group)) => return group.describe(default_assignor, &self.cluster),
+            Some(Group::Consumer(group)) => {
+                return group.describe(&self.settings.consumer, &self.cluster);
+            }
             Some(_) => (
                 ErrorCode::GROUP_ID_NOT_FOUND,
                 Some(format!("Group {group_id} is not a consumer group.")),

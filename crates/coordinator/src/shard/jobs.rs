@@ -191,7 +191,7 @@ fn consumer_work(
     surroundings: &GroupContext<'_>,
     scope: Scope,
 ) -> Option<Work> {
-    // A classic heartbeat writes no records. Without a job, even a small group of only classic
+    // A classic heartbeat computes no assignment. Without a job, even a small group of only classic
     // members would not be assigned again after one has left.
     if draft.is_assignment_due(surroundings)
         && (draft.is_assignment_large(surroundings) || draft.has_only_classic_members())

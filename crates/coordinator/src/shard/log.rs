@@ -167,11 +167,10 @@ impl Shard {
     pub(super) fn fail(
         &mut self,
         completion: Completion,
-        error: ErrorCode,
+        log_error: ErrorCode,
         now: Moment,
     ) -> Vec<Answer> {
-        // The log's error is mapped to one that clients expect from a coordinator.
-        let error = coordinator_error(error);
+        let error = coordinator_error(log_error);
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         match completion {
             Completion::Nothing | Completion::Scan { .. } => {}
@@ -179,6 +178,7 @@ impl Shard {
             | Completion::Transactional { answer, .. }
             | Completion::JoinedConsumerGroup { answer, .. }
             | Completion::OpenedStreamsGroup { answer, .. } => {
+                let error = answer.response.error_for(log_error);
                 turn.answer(answer.request, answer.response.into_failure(error));
             }
             Completion::NewGroup { group_id, request } => {
@@ -321,7 +321,7 @@ impl Shard {
     fn replay_group(&mut self, group_id: &str, value: &GroupMetadataValue<'_>) {
         let id: Arc<str> = group_id.into();
         let group = ClassicGroup::from_record(Arc::clone(&id), value);
-        self.groups.insert(id, Group::Classic(Box::new(group)));
+        self.replace_group(id, Group::Classic(Box::new(group)));
     }
 
     /// Removes the group only if it is a classic one, since the id may belong to another kind by
@@ -332,14 +332,15 @@ impl Shard {
         }
     }
 
-    /// Whether a record may create a group of another kind under this id. A group that only holds
-    /// offsets has no record of its own, and is replaced.
-    pub(super) fn may_begin(&self, group_id: &str) -> bool {
-        match self.groups.get(group_id) {
-            None => true,
-            Some(Group::Classic(group)) => group.is_simple(),
-            Some(_) => false,
+    /// Gives the id to the group that a record describes. An earlier group of another kind either only
+    /// held offsets, or was deleted by tombstones that compaction has removed.
+    pub(super) fn replace_group(&mut self, id: Arc<str>, group: Group) {
+        if matches!(group, Group::Share(_)) {
+            self.share_group_ids.insert(Arc::clone(&id));
+        } else {
+            self.share_group_ids.remove(&id);
         }
+        self.groups.insert(id, group);
     }
 
     fn replay_consumer(
@@ -348,12 +349,10 @@ impl Shard {
         key: &GroupKey<'_>,
         value: Option<&GroupValue<'_>>,
     ) {
-        if value.is_some() && self.may_begin(group_id) {
+        if value.is_some() && !matches!(self.groups.get(group_id), Some(Group::Consumer(_))) {
             let id: Arc<str> = group_id.into();
-            self.groups.insert(
-                Arc::clone(&id),
-                Group::Consumer(Box::new(ConsumerGroup::new(id))),
-            );
+            let group = ConsumerGroup::new(Arc::clone(&id));
+            self.replace_group(id, Group::Consumer(Box::new(group)));
         }
 
         let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else {

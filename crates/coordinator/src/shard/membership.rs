@@ -150,6 +150,9 @@ impl Shard {
         let parked = ParkedRequest::new(context);
         if is_refused {
             turn.answer_sync(parked, sync_error(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
+        } else if unavailable == Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) {
+            // That error is fatal for Java's clients here. The rebalance is lost, so they must join again.
+            turn.answer_sync(parked, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
         } else if let Some(error) = unavailable {
             turn.answer_sync(parked, sync_error(error));
         } else if let Some(Group::Classic(group)) = self.groups.get_mut(request.group_id.as_ref()) {
@@ -166,29 +169,31 @@ impl Shard {
         context: &RequestContext<'_>,
         request: &HeartbeatRequest<'_>,
     ) -> Step<'static> {
-        let error_code = match self.unavailable_to_members(&request.group_id) {
+        let (error_code, write) = match self.unavailable_to_members(&request.group_id) {
             // Membership is unknown while the shard loads, and a successful heartbeat does no harm.
-            Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => ErrorCode::NONE,
-            Some(error) => error,
-            None => self.heartbeat_code(context, request),
+            Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => (ErrorCode::NONE, None),
+            Some(error) => (error, None),
+            None if self.has_consumers(&request.group_id) => {
+                self.heartbeat_consumer_group(context, request)
+            }
+            None => (self.heartbeat_classic_group(context, request), None),
         };
 
         let response = HeartbeatResponse {
             error_code,
             ..HeartbeatResponse::default()
         };
-        Step::answer(context.request, Response::Heartbeat(response))
+        Step {
+            write,
+            ..Step::answer(context.request, Response::Heartbeat(response))
+        }
     }
 
-    fn heartbeat_code(
+    fn heartbeat_classic_group(
         &mut self,
         context: &RequestContext<'_>,
         request: &HeartbeatRequest<'_>,
     ) -> ErrorCode {
-        if self.has_consumers(&request.group_id) {
-            return self.heartbeat_consumer_group(context, request);
-        }
-
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         let Some(Group::Classic(group)) = self.groups.get_mut(request.group_id.as_ref()) else {
             return ErrorCode::UNKNOWN_MEMBER_ID;

@@ -362,11 +362,10 @@ impl Shard {
         key: &GroupKey<'_>,
         value: Option<&GroupValue<'_>>,
     ) {
-        if value.is_some() && self.may_begin(group_id) {
+        if value.is_some() && !matches!(self.groups.get(group_id), Some(Group::Share(_))) {
             let id: Arc<str> = group_id.into();
-            self.share_group_ids.insert(Arc::clone(&id));
-            self.groups
-                .insert(Arc::clone(&id), Group::Share(Box::new(ShareGroup::new(id))));
+            let group = ShareGroup::new(Arc::clone(&id));
+            self.replace_group(id, Group::Share(Box::new(group)));
         }
 
         let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {

@@ -234,12 +234,10 @@ impl Shard {
         key: &GroupKey<'_>,
         value: Option<&klamm_protocol::coordinator_record::GroupValue<'_>>,
     ) {
-        if value.is_some() && self.may_begin(group_id) {
+        if value.is_some() && !matches!(self.groups.get(group_id), Some(Group::Streams(_))) {
             let id: Arc<str> = group_id.into();
-            self.groups.insert(
-                Arc::clone(&id),
-                Group::Streams(Box::new(StreamsGroup::new(id))),
-            );
+            let group = StreamsGroup::new(Arc::clone(&id));
+            self.replace_group(id, Group::Streams(Box::new(group)));
         }
 
         let Some(Group::Streams(group)) = self.groups.get_mut(group_id) else {

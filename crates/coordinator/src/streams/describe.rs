@@ -1,6 +1,6 @@
 //! A streams group as StreamsGroupDescribe and ListGroups show it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_protocol::messages::list_groups_response::ListedGroup;
 use klamm_protocol::messages::streams_group_describe_response::{
@@ -42,6 +42,13 @@ impl StreamsGroup {
     fn describe_member(&self, member: &Member) -> DescribedMember<'static> {
         let profile = &member.profile;
         let assigned = &member.assigned;
+        // A member is responsible for its tasks until it has revoked them.
+        let revoking = &member.revoking;
+        let active: BTreeSet<&TaskId> = assigned
+            .active
+            .keys()
+            .chain(revoking.active.keys())
+            .collect();
         let target = self.state.target(&member.id);
         // These are the changelog offsets that the member last reported, if any. They are kept in memory only.
         let offsets = self.task_offsets(&member.id).cloned().unwrap_or_default();
@@ -73,9 +80,9 @@ impl StreamsGroup {
             task_offsets: task_offsets(&offsets.reached),
             task_end_offsets: task_offsets(&offsets.ends),
             assignment: Assignment {
-                active_tasks: task_ids(assigned.active.keys()),
-                standby_tasks: task_ids(&assigned.standby),
-                warmup_tasks: task_ids(&assigned.warmup),
+                active_tasks: task_ids(active),
+                standby_tasks: task_ids(assigned.standby.union(&revoking.standby)),
+                warmup_tasks: task_ids(assigned.warmup.union(&revoking.warmup)),
             },
             target_assignment: Assignment {
                 active_tasks: task_ids(&target.active),

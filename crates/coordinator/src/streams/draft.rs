@@ -67,6 +67,11 @@ impl Draft<'_> {
             };
         };
 
+        let known = self.state.members.get(caller.member_id);
+        if is_joining && known.is_some_and(|known| known.instance_id() != Some(instance_id)) {
+            return Err(Refusal::Invalid("a member cannot change its instance id"));
+        }
+
         match self.state.static_member(instance_id).cloned() {
             None if is_joining => Ok(new()),
             None => Err(Refusal::UnknownInstance(instance_id.into())),

@@ -16,6 +16,8 @@ pub(crate) enum Refusal {
     },
     #[error("{0}")]
     InvalidTopology(String),
+    #[error("the topology of a group cannot be changed")]
+    OtherTopology,
     /// Kafka refuses such a topology without a message, and clients recognise it by that.
     #[error("the topology is inconsistent")]
     BrokenTopology,
@@ -42,6 +44,7 @@ impl Refusal {
         match self {
             Self::Invalid(_) | Self::UnknownTask { .. } => ErrorCode::INVALID_REQUEST,
             Self::InvalidTopology(_) => ErrorCode::STREAMS_INVALID_TOPOLOGY,
+            Self::OtherTopology => ErrorCode::STREAMS_INVALID_TOPOLOGY_EPOCH,
             Self::BrokenTopology => ErrorCode::UNKNOWN_SERVER_ERROR,
             Self::NoSuchGroup => ErrorCode::GROUP_ID_NOT_FOUND,
             Self::Full(_) => ErrorCode::GROUP_MAX_SIZE_REACHED,

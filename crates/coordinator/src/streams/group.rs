@@ -195,6 +195,12 @@ impl StreamsGroup {
         self.endpoint_epoch
     }
 
+    /// Whether `plan` has other tasks or topics than the plan of the last heartbeat.
+    pub(super) fn has_other_sources(&self, plan: &TopicPlan) -> bool {
+        let last = self.planned.as_ref().map(|planned| &*planned.plan);
+        last.is_some_and(|last| !std::ptr::eq(last, plan) && last.sources != plan.sources)
+    }
+
     pub(super) fn shutdown_requested_by(&self) -> Option<&Arc<str>> {
         self.shutdown.as_ref()
     }

@@ -231,6 +231,10 @@ impl StreamsGroup {
             now.profile.user_endpoint != before.profile.user_endpoint
                 || has_endpoint && now.assigned != before.assigned
         });
+        // The list depends on the plan too. It has no partitions while a source topic is missing.
+        let mut members = draft.state.members.values();
+        let is_replanned = self.has_other_sources(plan)
+            && members.any(|member| member.profile.user_endpoint.is_some());
 
         let member_id: Arc<str> = request.member_id.as_ref().into();
         let asks_for_shutdown = request.shutdown_application.then(|| Arc::clone(&member_id));
@@ -246,7 +250,7 @@ impl StreamsGroup {
             epoch: draft.state.group.epoch,
             plan: Arc::clone(plan),
             offsets,
-            endpoint_epoch: self.endpoint_epoch() + i32::from(has_moved),
+            endpoint_epoch: self.endpoint_epoch() + i32::from(has_moved || is_replanned),
             // The first member that asked for the shutdown stays on record.
             shutdown: self.shutdown_requested_by().cloned().or(asks_for_shutdown),
         })
@@ -293,6 +297,7 @@ impl Draft<'_> {
             {
                 Ok(Arc::clone(known))
             }
+            (Some(known), Some(given)) if known.epoch == given.epoch => Err(Refusal::OtherTopology),
             (Some(_), Some(_)) => Err(Refusal::Invalid(
                 "the topology of a group cannot be changed",
             )),
@@ -331,8 +336,8 @@ impl Draft<'_> {
     }
 
     /// Builds the response. It carries the tasks if they have changed, or if the member joins.
-    /// Unlike in Kafka, a member that lacks some also gets them: the response that brought them may
-    /// be lost, and no other member would run them.
+    /// A member that reports other tasks also gets them, since the response that brought the change
+    /// may be lost.
     fn answer(
         &self,
         request: &StreamsGroupHeartbeatRequest<'_>,
@@ -343,19 +348,10 @@ impl Draft<'_> {
         // The caller has written the member to the draft, so it is always found.
         let member = self.state.members.get(&*request.member_id);
         let assigned = member.map(|member| &member.assigned);
-        let lacks_some = owned.is_some_and(|owned| {
-            let HeldTasks {
-                active,
-                standby,
-                warmup,
-            } = assigned_before;
-            !(active.keys().all(|task| owned.active.contains(task))
-                && standby.is_subset(&owned.standby)
-                && warmup.is_subset(&owned.warmup))
-        });
+        let reports_others = owned.is_some_and(|owned| !assigned_before.are(owned));
 
         let is_told = request.member_epoch == JOINING_EPOCH
-            || lacks_some
+            || reports_others
             || assigned != Some(assigned_before);
         let told = if is_told { assigned } else { None };
 
@@ -475,7 +471,12 @@ fn updated(
     let old = old.clone();
     StreamsGroupMemberMetadataValue {
         instance_id: request.instance_id.as_deref().map(text).or(old.instance_id),
-        rack_id: request.rack_id.as_deref().map(text).or(old.rack_id),
+        // A join has all fields, so a missing one means none. In later heartbeats it means unchanged.
+        rack_id: request
+            .rack_id
+            .as_deref()
+            .map(text)
+            .or(old.rack_id.filter(|_| !is_joining)),
         client_id: text(context.client_id),
         client_host: text(context.client_host),
         rebalance_timeout_ms: match request.rebalance_timeout_ms {
@@ -487,12 +488,7 @@ fn updated(
             .as_ref()
             .map_or(old.topology_epoch, |topology| topology.epoch),
         process_id: request.process_id.as_deref().map_or(old.process_id, text),
-        // A join has all fields, so a missing endpoint means none. In later heartbeats it means unchanged.
-        user_endpoint: if is_joining {
-            endpoint
-        } else {
-            endpoint.or(old.user_endpoint)
-        },
+        user_endpoint: endpoint.or(old.user_endpoint.filter(|_| !is_joining)),
         client_tags: tags.unwrap_or(old.client_tags),
     }
 }

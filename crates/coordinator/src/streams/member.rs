@@ -85,6 +85,13 @@ impl HeldTasks {
             || !self.warmup.is_disjoint(&tasks.warmup)
     }
 
+    /// Whether these are exactly `tasks`, in the same roles.
+    pub(crate) fn are(&self, tasks: &Tasks) -> bool {
+        self.active.keys().eq(&tasks.active)
+            && self.standby == tasks.standby
+            && self.warmup == tasks.warmup
+    }
+
     /// Whether all of `tasks` are among these, in the same role.
     pub(crate) fn has_all(&self, tasks: &Tasks) -> bool {
         tasks

@@ -90,6 +90,14 @@ fn validate_join(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refus
     let Some(topology) = &request.topology else {
         return Err(Refusal::Invalid("Topology must be given when joining"));
     };
+    if topology.epoch < 0 {
+        let reason = format!(
+            "the topology epoch is {}, but must not be negative",
+            topology.epoch
+        );
+        return Err(Refusal::InvalidTopology(reason));
+    }
+
     let mut changelogs = topology
         .subtopologies
         .iter()

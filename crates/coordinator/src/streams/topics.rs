@@ -103,8 +103,6 @@ pub(crate) fn plan(topology: &Topology, cluster: &ClusterView) -> Result<TopicPl
 struct RepartitionTopics<'t> {
     /// By name: whether the topology gives the topic's partition count.
     is_fixed: BTreeMap<&'t str, bool>,
-    /// The topics with a given partition count, in the topology's order.
-    fixed: Vec<&'t str>,
 }
 
 impl<'t> RepartitionTopics<'t> {
@@ -112,11 +110,7 @@ impl<'t> RepartitionTopics<'t> {
         let mut topics = Self::default();
         for subtopology in &topology.subtopologies {
             for topic in &subtopology.repartition_source_topics {
-                let is_fixed = topics.is_fixed.entry(&topic.name).or_default();
-                if topic.partitions != 0 {
-                    *is_fixed = true;
-                    topics.fixed.push(&topic.name);
-                }
+                *topics.is_fixed.entry(&topic.name).or_default() |= topic.partitions != 0;
             }
         }
         topics
@@ -297,13 +291,15 @@ impl<'t> Planner<'t> {
         let is_internal = |topic: &str| repartition.is_fixed.contains_key(topic);
         let external = topics.iter().copied().filter(|topic| !is_internal(topic));
         let external: Vec<&str> = external.collect();
+        let is_fixed = |topic: &&str| repartition.is_fixed.get(*topic) == Some(&true);
+        let fixed: Vec<&str> = topics.iter().copied().filter(is_fixed).collect();
 
-        // External topics cannot be changed, so they decide. Without any, the fixed topics of the whole topology
-        // decide, and else the largest of `topics`. A topic that a new version adds follows the existing ones.
+        // External topics cannot be changed, so they decide. Without any, the fixed ones among `topics`
+        // decide, and else the largest. A topic that a new version adds follows the existing ones.
         let wanted = if !external.is_empty() {
             self.same_count(&external)?
-        } else if !repartition.fixed.is_empty() {
-            self.same_count(&repartition.fixed)?
+        } else if !fixed.is_empty() {
+            self.same_count(&fixed)?
         } else {
             let existing = topics.iter().filter_map(|topic| self.existing_count(topic));
             let planned = topics.iter().filter_map(|topic| self.count(topic));

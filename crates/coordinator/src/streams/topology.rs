@@ -87,11 +87,32 @@ fn topic_info(topic: &request::TopicInfo<'_>) -> TopicInfo<'static> {
 pub(super) fn is_same(left: &Topology, right: &Topology) -> bool {
     let of_right = by_id(right);
     let is_in_right = |subtopology: &Subtopology<'static>| {
-        of_right.get(&*subtopology.subtopology_id).copied() == Some(subtopology)
+        let other = of_right.get(&*subtopology.subtopology_id);
+        other.is_some_and(|other| normalized(other) == normalized(subtopology))
     };
     left.epoch == right.epoch
         && left.subtopologies.len() == right.subtopologies.len()
         && left.subtopologies.iter().all(is_in_right)
+}
+
+/// Sorts the copartition groups and their indexes. Java's instances of one application may send them in
+/// different orders.
+fn normalized(subtopology: &Subtopology<'static>) -> Subtopology<'static> {
+    let mut sorted = subtopology.clone();
+    for group in &mut sorted.copartition_groups {
+        group.source_topics.sort_unstable();
+        group.source_topic_regex.sort_unstable();
+        group.repartition_source_topics.sort_unstable();
+    }
+    sorted.copartition_groups.sort_by_cached_key(|group| {
+        [
+            &group.source_topics,
+            &group.source_topic_regex,
+            &group.repartition_source_topics,
+        ]
+        .map(Vec::clone)
+    });
+    sorted
 }
 
 /// Returns the subtopologies by their ids, which are unique in a topology.

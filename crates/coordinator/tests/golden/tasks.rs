@@ -27,6 +27,40 @@ fn sticky() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+#[test]
+fn a_member_at_its_share_does_not_hide_another_copy_of_the_state() {
+    let task = |index: i32| -> TaskId { ("0".into(), index) };
+    for copied in [2, 3] {
+        let member =
+            |id: &str, process_id: &str, active: Option<i32>, offset: Option<i64>| TaskRunner {
+                id: id.into(),
+                process_id: process_id.into(),
+                active: active.map(task).into_iter().collect(),
+                standby: offset.map(|_| task(copied)).into_iter().collect(),
+                offsets: offset
+                    .map(|offset| (task(copied), offset))
+                    .into_iter()
+                    .collect(),
+            };
+        // Both processes have the same load, and the better copy is that of a member without room.
+        let group = TaskGroup {
+            members: vec![
+                member("a", "first", Some(0), Some(100)),
+                member("b", "first", None, None),
+                member("c", "second", Some(1), None),
+                member("d", "second", None, Some(90)),
+            ],
+            sources: vec![TaskSource {
+                subtopology: "0".into(),
+                tasks: 4,
+                is_stateful: true,
+            }],
+            standby_replicas: 0,
+        };
+        assert_eq!(group.assign()[3].active, [task(copied)].into());
+    }
+}
+
 fn group(row: &Value) -> TaskGroup {
     let stateful: Vec<&str> = row["stateful"]
         .as_array()

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use klamm_coordinator::{
-    Answer, CoordinatorRecord, GroupJob, GroupSettings, Moment, RequestContext, RequestId, Shard,
-    Step,
+    Answer, CoordinatorRecord, GroupJob, GroupSettings, Moment, RequestContext, RequestId,
+    Response, Shard, Step,
 };
 use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord, Provenance};
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
-use klamm_protocol::{ErrorCode, Writer};
+use klamm_protocol::messages::{PartitionRecord, RemoveTopicRecord, TopicRecord};
+use klamm_protocol::{ErrorCode, Uuid, Writer};
 
 /// What a step leads to, in the order in which a broker does it.
 #[derive(Debug, Clone, PartialEq)]
@@ -69,6 +70,55 @@ impl Driver {
             .expect("records that fit");
         self.image = Arc::new(image);
         self.shard.follow_metadata(Arc::clone(&self.image), &delta);
+    }
+
+    /// Creates a topic, or adds partitions to it until it has `partitions`.
+    pub(crate) fn ensure_topic(&mut self, name: &str, partitions: i32) {
+        if self.image.topics.by_name(name).is_none() {
+            let record = TopicRecord {
+                name: name.into(),
+                topic_id: Uuid::from_u128((self.image.provenance.last_offset + 100) as u128),
+            };
+            self.change_cluster(&[record.into()]);
+        }
+
+        let topic = self.image.topics.by_name(name).expect("it was created");
+        let topic_id = topic.id;
+        for partition_id in topic.partition_count() as i32..partitions {
+            let record = PartitionRecord {
+                partition_id,
+                topic_id,
+                replicas: vec![1],
+                isr: vec![1],
+                leader: 1,
+                directories: vec![Uuid::from_u128(1)],
+                ..PartitionRecord::default()
+            };
+            self.change_cluster(&[record.into()]);
+        }
+    }
+
+    pub(crate) fn topic_id(&self, name: &str) -> Uuid {
+        self.image.topics.by_name(name).expect("a topic").id
+    }
+
+    pub(crate) fn delete_topic(&mut self, name: &str) {
+        let topic_id = self.topic_id(name);
+        self.change_cluster(&[RemoveTopicRecord { topic_id }.into()]);
+    }
+
+    /// Carries out a step and the timers that it makes due. Returns its only response.
+    pub(crate) fn response_to(&mut self, step: Step<'_>) -> Response {
+        let mut events = Vec::new();
+        self.drive(step, &mut events);
+        self.run_timers(&mut events);
+        self.shard.check_invariants();
+
+        events.retain(|event| matches!(event, Event::Answered(_)));
+        match &events[..] {
+            [Event::Answered(answer)] => answer.response.clone(),
+            other => panic!("{other:?}"),
+        }
     }
 
     pub(crate) fn context<'c>(
