@@ -1,8 +1,8 @@
 //! `ssl.principal.mapping.rules`: user names made from certificates' distinguished names.
 //!
 //! Rules stand between commas: `DEFAULT` keeps the name, `RULE:pattern/replacement/` with an optional
-//! `L` or `U` rewrites it. The first rule whose pattern matches the whole name counts; as in Kafka, the
-//! pattern is then replaced everywhere in it.
+//! `L` or `U` rewrites it. The first rule whose pattern matches the whole name applies, with the groups
+//! of that match.
 
 use klamm_text::pattern::{MatchError, Pattern};
 use regex::{Captures, Regex};
@@ -80,7 +80,7 @@ impl PrincipalRules {
                 return Ok(name.to_owned());
             };
             if pattern.matches(name).map_err(MappingError::GivenUp)? {
-                return match pattern.replace_all(name, replacement) {
+                return match pattern.replace_whole(name, replacement) {
                     Ok(text) => Ok(case.apply(text)),
                     Err(error @ MatchError::GivenUp { .. }) => Err(MappingError::GivenUp(error)),
                     Err(_) => Err(MappingError::Replacement(replacement.clone())),
@@ -166,6 +166,26 @@ pub(crate) fn with_literal_references(replacement: &str, pattern: &Pattern) -> S
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rule_gives_the_same_user_with_and_without_anchors() {
+        for (pattern, replacement, user) in [
+            ("CN=(.*?),OU=(.*?)", "$1", "bob"),
+            ("CN=(.*?),OU=(.*?)", "$2", "eng"),
+            (".*", "guest", "guest"),
+            ("CN=(b)|CN=(.*),.*", "$1$2", "bob"),
+        ] {
+            for pattern in [pattern.to_owned(), format!("^(?:{pattern})$")] {
+                let rules =
+                    PrincipalRules::parse(&format!("RULE:{pattern}/{replacement}/")).unwrap();
+                assert_eq!(
+                    rules.apply("CN=bob,OU=eng").as_deref(),
+                    Ok(user),
+                    "{pattern}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn patterns_are_in_the_dialect_of_java() {

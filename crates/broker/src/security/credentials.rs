@@ -72,6 +72,11 @@ impl Credentials for ListenerCredentials<'_> {
         })
     }
 
+    fn decoy_key(&self) -> &[u8] {
+        // A SASL listener reveals the cluster id only after authentication.
+        self.security.node().cluster_id().as_bytes()
+    }
+
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
         let checked = self.listener.logins.check_token(token, now_ms);
         checked.inspect_err(|refusal| self.token_refusal.set(Some(refusal.to_string())))

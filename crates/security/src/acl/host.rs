@@ -1,7 +1,6 @@
 //! Hosts of ACLs: an exact address, a range in CIDR notation, or all.
 //!
-//! Kafka compares exact addresses as Java prints them, so an IPv6 address only matches in its long
-//! form, `2001:db8:0:0:0:0:0:1`. An entry written otherwise matches nobody, here as there.
+//! An exact address matches however it is written, as from Kafka 4.4.1 on. A host name matches nobody.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -21,7 +20,7 @@ impl HostPattern {
         }
         match host.split_once('/') {
             Some((address, bits)) => range(address, bits).unwrap_or(Self::Nobody),
-            None => exact(host).unwrap_or(Self::Nobody),
+            None => host_address(host).map_or(Self::Nobody, Self::Address),
         }
     }
 
@@ -42,9 +41,40 @@ impl HostPattern {
     }
 }
 
-fn exact(host: &str) -> Option<HostPattern> {
-    let address: IpAddr = host.parse().ok()?;
-    (java_text(address) == host).then_some(HostPattern::Address(address))
+/// Returns the one client address that an ACL's host matches. `None` for the wildcard, a range or a name.
+///
+/// An IPv4-mapped address is its IPv4 address, and the zone of an IPv6 address is ignored.
+pub fn host_address(host: &str) -> Option<IpAddr> {
+    if !host.contains(':') {
+        return ipv4_address(host).map(IpAddr::V4);
+    }
+
+    let is_zone = |zone: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+        !zone.is_empty() && zone.bytes().all(is_allowed)
+    };
+    let address = match host.split_once('%') {
+        Some((address, zone)) => is_zone(zone).then_some(address)?,
+        None => host,
+    };
+
+    // Java accepts leading zeros in an embedded IPv4 address too.
+    let (head, tail) = address.rsplit_once(':')?;
+    let address: Ipv6Addr = match ipv4_address(tail) {
+        Some(embedded) => format!("{head}:{embedded}").parse().ok()?,
+        None => address.parse().ok()?,
+    };
+    Some(address.to_canonical())
+}
+
+/// Leading zeros are decimal, as in Java. Rust's parser rejects them.
+fn ipv4_address(text: &str) -> Option<Ipv4Addr> {
+    let octet = |digits: &str| {
+        let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
+        digits.parse::<u8>().ok().filter(|_| is_number)
+    };
+    let octets: Vec<u8> = text.split('.').map(octet).collect::<Option<_>>()?;
+    <[u8; 4]>::try_from(octets).ok().map(Ipv4Addr::from)
 }
 
 fn range(address: &str, bits: &str) -> Option<HostPattern> {
@@ -68,5 +98,54 @@ pub fn java_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join(":"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::HostPattern;
+
+    fn matches(host: &str, client: &str) -> bool {
+        HostPattern::parse(host).matches(client.parse().unwrap())
+    }
+
+    #[test]
+    fn an_address_matches_in_every_spelling() {
+        for (host, client) in [
+            ("10.0.0.1", "10.0.0.1"),
+            ("010.000.0.0001", "10.0.0.1"),
+            ("::ffff:10.0.0.1", "10.0.0.1"),
+            ("::ffff:010.0.0.1", "10.0.0.1"),
+            ("::FFFF:a00:1", "::ffff:10.0.0.1"),
+            ("2001:db8:0:0:0:0:0:1", "2001:db8::1"),
+            ("2001:0DB8::1", "2001:db8::1"),
+            ("fe80::1%eth0", "fe80::1"),
+        ] {
+            assert!(matches(host, client), "{host}");
+            assert!(!matches(host, "8.0.0.1") && !matches(host, "::2"), "{host}");
+        }
+    }
+
+    #[test]
+    fn text_that_only_resembles_an_address_matches_nobody() {
+        for host in [
+            "",
+            "localhost",
+            "10.1",
+            "10.0.0.1.",
+            "+10.0.0.1",
+            "266.0.0.1",
+            " 10.0.0.1",
+            "10.0.0.1%eth0",
+            "10.0.0.1:9092",
+            "[::1]",
+            "::1%",
+            "::10.0.0.1",
+        ] {
+            assert!(
+                !matches(host, "10.0.0.1") && !matches(host, "::1"),
+                "{host}"
+            );
+        }
     }
 }

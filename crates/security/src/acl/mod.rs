@@ -9,7 +9,7 @@ mod words;
 
 pub use authorizer::{Authorizer, Decision, Rule};
 pub use entry::{Acl, InvalidAcl};
-pub use host::java_text;
+pub use host::{host_address, java_text};
 pub use words::{Operation, PatternType, Permission, ResourceType};
 
 /// The name of the one resource of type `CLUSTER`.

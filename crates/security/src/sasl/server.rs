@@ -20,6 +20,10 @@ pub trait Credentials {
     /// Returns a delegation token that has not expired, as a credential of SCRAM.
     fn delegation_token(&self, hash: scram::Hash, token_id: &str) -> Option<TokenLogin>;
 
+    /// Returns the key from which SCRAM derives a salt for a name without a credential. It must be the
+    /// same on all nodes, as a real user's salt is, and unknown to clients that cannot authenticate.
+    fn decoy_key(&self) -> &[u8];
+
     /// Checks a bearer token.
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal>;
 }

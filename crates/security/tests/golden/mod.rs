@@ -1,4 +1,5 @@
-//! Decisions that Apache Kafka's own classes made, one case a line.
+//! Decisions that Apache Kafka's own classes made, one case a line. Where a later
+//! Kafka has fixed a bug of 4.4.0 (`docs/reference/kafka-fixes.md`), the case was edited to the fixed result.
 //!
 //! With `GOLDEN_DIR` set, the tables are read from another folder of the same format.
 

@@ -70,6 +70,10 @@ impl Credentials for Tokens {
         None
     }
 
+    fn decoy_key(&self) -> &[u8] {
+        b"cluster"
+    }
+
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
         self.0.check(token, now_ms)
     }

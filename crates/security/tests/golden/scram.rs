@@ -101,6 +101,10 @@ impl Credentials for Users {
         None
     }
 
+    fn decoy_key(&self) -> &[u8] {
+        b"cluster"
+    }
+
     fn bearer_token(&self, _: &str, _: i64) -> Result<AcceptedToken, TokenRefusal> {
         unreachable!("SCRAM has no bearer tokens")
     }
@@ -223,4 +227,36 @@ fn only_the_clients_own_nonce_may_be_repeated_in_the_final_message() {
         ["CS", "CCS", "XCS", "CCCS", "CSC", "CC", "S"].map(|nonce| logs_in("pencil", nonce));
     assert_eq!(accepted, [true, true, false, false, false, false, false]);
     assert!(!logs_in("pen", "CCS"));
+}
+
+#[test]
+fn an_unknown_name_is_challenged_like_a_user_and_fails_like_a_wrong_password() {
+    for &hash in Hash::ALL {
+        let users = Users::of(&Value::Null, hash);
+        let mechanism = Mechanism::Scram(hash);
+        let attempt = |user: &str, is_token| {
+            let login = Login::Scram {
+                hash,
+                user: user.to_owned(),
+                password: "wrong".to_owned(),
+                is_token,
+            };
+            let (mut client, first) = login.start("C");
+            let mut server = Server::new(mechanism, "S".to_owned());
+            let Ok(Step::Challenge(challenge)) = server.respond(&first, &users, 0) else {
+                panic!("{user} gets no challenge")
+            };
+            let last = client.respond(&challenge).unwrap().unwrap();
+            let refusal = server.respond(&last, &users, 0).unwrap_err();
+            (challenge, refusal.message(mechanism))
+        };
+
+        let (_, wrong_password) = attempt("user", false);
+        for is_token in [false, true] {
+            let (challenge, refusal) = attempt("nobody", is_token);
+            assert_eq!(refusal, wrong_password);
+            assert_eq!(challenge, attempt("nobody", is_token).0);
+            assert_ne!(challenge, attempt("User", is_token).0);
+        }
+    }
 }

@@ -154,13 +154,19 @@ impl Pattern {
 
     /// Replaces the first match. In `replacement`, `$1` and `${name}` are groups, and a backslash escapes.
     pub fn replace_first(&self, text: &str, replacement: &str) -> Result<String, MatchError> {
-        self.replace(text, replacement, 1)
+        self.replace(Extent::Part, text, replacement, 1)
     }
 
     /// Replaces every match as [`replace_first`](Self::replace_first) does. As in Java, an empty match may
     /// follow directly on another match.
     pub fn replace_all(&self, text: &str, replacement: &str) -> Result<String, MatchError> {
-        self.replace(text, replacement, usize::MAX)
+        self.replace(Extent::Part, text, replacement, usize::MAX)
+    }
+
+    /// Replaces the text if all of it matches, with the groups of that match. A search may find a
+    /// shorter match with other groups.
+    pub fn replace_whole(&self, text: &str, replacement: &str) -> Result<String, MatchError> {
+        self.replace(Extent::Whole, text, replacement, 1)
     }
 
     /// Returns a `Regex` that matches the same whole texts, if these have no line breaks. `None` if the
@@ -187,11 +193,12 @@ impl Pattern {
     /// Replaces the first `count_max` matches.
     fn replace(
         &self,
+        extent: Extent,
         text: &str,
         replacement: &str,
         count_max: usize,
     ) -> Result<String, MatchError> {
-        let engine = self.engine_for(Extent::Part, text)?;
+        let engine = self.engine_for(extent, text)?;
         let mut result = String::new();
         let mut copied = 0;
         let mut from = 0;

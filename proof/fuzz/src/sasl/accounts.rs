@@ -81,6 +81,10 @@ impl Credentials for Accounts {
         })
     }
 
+    fn decoy_key(&self) -> &[u8] {
+        b"cluster"
+    }
+
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
         let policy = UnsecuredPolicy::from_options(&BTreeMap::new()).expect("no option is wrong");
         policy.check(token, now_ms)

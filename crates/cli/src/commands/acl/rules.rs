@@ -329,7 +329,7 @@ fn pattern(text: &str) -> Result<PatternFilter, &'static str> {
     }
 }
 
-/// Brokers compare a host as text with the address as Java prints it, so no other spelling would match.
+/// Kafka before 4.4.1 and Klamm before 0.5.0 match an address only as Java prints it.
 fn host(text: &str) -> Result<String, &'static str> {
     match text.parse::<IpAddr>() {
         Ok(address) => Ok(klamm_security::acl::java_text(address)),

@@ -1,6 +1,9 @@
 //! The broker's side of SCRAM.
 //!
 //! The client sees the text of a `Refusal::Told`. That of a `Refusal::Untold` is only for the log.
+//!
+//! A name without a credential gets a challenge too, and fails like a wrong password. Otherwise anyone could find
+//! out which users and tokens exist.
 
 use std::sync::Arc;
 
@@ -10,6 +13,9 @@ use base64::engine::general_purpose::STANDARD;
 use super::message::{ClientFinal, ClientFirst, ServerFirst, unescape_name};
 use super::{Hash, ITERATIONS_MIN, ScramCredential};
 use crate::sasl::server::{Credentials, Identity, Refusal, Step};
+
+/// The length of the salts that Klamm's client makes.
+const DECOY_SALT_BYTES: usize = 24;
 
 /// The server of one exchange.
 #[derive(Debug)]
@@ -30,7 +36,8 @@ enum ServerStage {
 
 #[derive(Debug)]
 struct ChallengeState {
-    identity: Identity,
+    /// The refusal of a name whose `credential` is a decoy.
+    identity: Result<Identity, Refusal>,
     credential: Arc<ScramCredential>,
     client_nonce: String,
     /// The client's part and the server's.
@@ -68,7 +75,10 @@ impl Server {
         let first = ClientFirst::parse(message)
             .ok_or(Refusal::Untold("the first SCRAM message is invalid"))?;
         let user = unescape_name(first.name).ok_or(Refusal::Untold("the user name is invalid"))?;
-        let (identity, credential) = self.look_up(&user, first.is_token, credentials)?;
+        let (identity, credential) = match self.look_up(&user, first.is_token, credentials) {
+            Ok((identity, credential)) => (Ok(identity), credential),
+            Err(refusal) => (Err(refusal), self.decoy(&user, credentials)),
+        };
 
         if !first.authorization_id.is_empty() && first.authorization_id != user {
             return Err(Refusal::Told(
@@ -126,6 +136,17 @@ impl Server {
         Ok((Identity::user(user), credential))
     }
 
+    /// Returns a credential that no password matches. A name always gets the same one.
+    fn decoy(&self, user: &str, credentials: &dyn Credentials) -> Arc<ScramCredential> {
+        let key = self.hash.hmac(credentials.decoy_key(), user.as_bytes());
+        Arc::new(ScramCredential {
+            salt: key[..DECOY_SALT_BYTES].to_vec(),
+            stored_key: key.clone(),
+            server_key: key,
+            iterations: ITERATIONS_MIN,
+        })
+    }
+
     fn verify(&self, message: &[u8], challenged: ChallengeState) -> Result<Step, Refusal> {
         let ChallengeState {
             identity,
@@ -144,7 +165,10 @@ impl Server {
         }
 
         let auth_message = format!("{messages},{}", last.without_proof);
-        if !credential.proves(self.hash, &last.proof, &auth_message) {
+        // A decoy is checked too, so that its refusal takes as long.
+        let is_proven = credential.proves(self.hash, &last.proof, &auth_message);
+        let identity = identity?;
+        if !is_proven {
             return Err(Refusal::Untold("the password is wrong"));
         }
 
