@@ -35,27 +35,28 @@ packaging/artifacts() {
   KAFKA_JARS=${KAFKA_JARS:-$jars} step proof/systems/deploy/run.sh "$artifacts" --ignore test_upgrade.py --ignore test_strimzi.py
 }
 
-# upgrade_from COMMIT [TEST]..: from that release to this code and back, with nodes under load and with these tests.
+# upgrade_from COMMIT SELECTION [TEST]..: from that release to this code, with the tests of three nodes that pytest's
+# `-k SELECTION` matches, and with these system tests.
 upgrade_from() {
   debian faketime openssl
   release_artifacts
   build_earlier "$1"
-  KLAMM_EARLIER=$earlier step proof/systems/deploy/run.sh "$artifacts" test_upgrade.py
+  KLAMM_EARLIER=$earlier step proof/systems/deploy/run.sh "$artifacts" test_upgrade.py -k "$2"
   capture_needs
   build_klamm
-  KLAMM=$klamm KLAMM_EARLIER=$earlier step python3 -m harness "${@:2}"
+  KLAMM=$klamm KLAMM_EARLIER=$earlier step python3 -m harness "${@:3}"
 }
 
-# The other tests of the package `upgrade` are about what 0.1.0 lacks, such as encrypted backups.
-stored_data_tests=(upgrade.test_capture upgrade.test_tables upgrade.test_backups.Backups)
+# A rolling upgrade from the last release and a rollback, mixed clusters, and each one's commands. Needs root.
+packaging/upgrade() { upgrade_from "$release_0_4" test_ upgrade copies.upgrade; }
 
-# Both parts need root.
-packaging/upgrade() { upgrade_from "$release_0_4" "${stored_data_tests[@]}" copies.upgrade; }
-
+# Older releases are upgraded while they are stopped. Needs root.
 packaging/upgrade-from-older() {
-  upgrade_from "$release_0_1" upgrade
-  upgrade_from "$release_0_2" "${stored_data_tests[@]}"
-  upgrade_from "$release_0_3" "${stored_data_tests[@]}" copies.upgrade
+  local stored_data=(upgrade.test_capture upgrade.test_tables upgrade.test_backups)
+  export KLAMM_FORWARD_ONLY=1
+  upgrade_from "$release_0_1" stopped "${stored_data[@]}"
+  upgrade_from "$release_0_2" stopped "${stored_data[@]}"
+  upgrade_from "$release_0_3" stopped "${stored_data[@]}" copies.upgrade
 }
 
 # Strimzi's operators with the image. The first run builds them from the clone $STRIMZI_SOURCE. Needs root.

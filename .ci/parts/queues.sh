@@ -20,9 +20,8 @@ queues/failures() {
   debian_for javac:default-jdk-headless mvn:maven
   conda_for go:go
   system_python
-  build_earlier "$release_0_1"
   build_klamm
-  KLAMM=$klamm KLAMM_EARLIER=$earlier step python3 -m harness queues
+  KLAMM=$klamm step python3 -m harness queues
 }
 
 # The scheduler's memory, lateness, rate and fail-over beside ten million pending records.

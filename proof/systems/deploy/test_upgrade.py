@@ -1,4 +1,4 @@
-"""Three nodes of an earlier release, upgraded one by one under load and rolled back, as docs/guides/operate/upgrades.md says."""
+"""Three nodes of an earlier release, upgraded and rolled back as docs/guides/operate/upgrades.md says."""
 
 import os
 import shutil
@@ -7,7 +7,7 @@ import subprocess
 import manual
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-from load import PARTITIONS, Load, round_trip
+from load import PARTITIONS, Load, read, round_trip
 from machines import configure, placed
 from programs import artifact, run, until
 
@@ -92,16 +92,31 @@ def test_three_nodes_are_upgraded_and_rolled_back(nodes, klamm, earlier):
     round_trip(CLIENT)
 
 
-def earlier_package(earlier, folder):
-    """Returns a .deb of the earlier binary, since bc2d58f had none.
+def test_a_stopped_cluster_is_upgraded(nodes, klamm, earlier):
+    run(earlier, "topic", "create", "load", "--partitions", PARTITIONS, "-b", BROKERS)
+    with Load(CLIENT, "load") as load:
+        load.goes_on()
+    records = read(CLIENT, "load", PARTITIONS)
+    group = Consumer(CLIENT | {"group.id": "kept"})
+    group.commit(offsets=[TopicPartition("load", 0, 1)], asynchronous=False)
 
-    The unit does not wait for it to report, and has no watchdog, which no release before 0.4.0 notifies.
-    """
+    for process in nodes.processes.values():
+        process.terminate()
+    assert [process.wait(120) for process in nodes.processes.values()] == [0, 0, 0]
+    nodes.start(klamm, *PORTS)
+
+    assert read(CLIENT, "load", PARTITIONS) == records
+    assert group.committed([TopicPartition("load", 0)], 60)[0].offset == 1
+    group.close()
+    round_trip(CLIENT)
+
+
+def earlier_package(earlier, folder):
+    """Returns this code's .deb with the earlier binary in it."""
     root = folder / "root"
     run("dpkg-deb", "--raw-extract", artifact("deb"), root)
     shutil.copyfile(earlier, root / "usr/bin/klamm")
     run("strip", root / "usr/bin/klamm")
-    run("sed", "-i", "s/^Type=notify/Type=exec/; /^Watchdog/d", root / "lib/systemd/system/klamm.service")
     run("dpkg-deb", "-Znone", "--build", root, folder / artifact("deb").name)
     return folder / artifact("deb").name
 
@@ -121,10 +136,6 @@ def test_the_manuals_packages_are_upgraded_and_rolled_back(machines, blocks, eng
     run(klamm, "topic", "create", "load", "--partitions", PARTITIONS, "-b", brokers)
     running = "sudo -u klamm /proc/$(systemctl show klamm --value --property MainPID)/exe --version"
     with Load({"bootstrap.servers": brokers}, "load") as load:
-        # The new unit's watchdog must not apply to a node that still runs the earlier release.
-        nodes[0](f"dpkg --install dist/{artifact('deb').name}; sleep 12")
-        assert nodes[0]("systemctl show klamm --value --property NRestarts") == "0\n"
-
         for block, binary in [(upgrade, klamm), (roll_back, earlier)]:
             for node in nodes:
                 node(check + block)

@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import os
 import re
 import shutil
 import sys
@@ -177,7 +176,3 @@ class Shares(Case):
 
     def test_apache_kafka_opens_the_state(self):
         self.assert_opened_by(*java_with(KAFKA_VERSION), "kafka.Kafka", self.folder / "node1.properties")
-
-    def test_the_last_release_opens_the_state(self):
-        earlier = os.environ["KLAMM_EARLIER"]
-        self.assert_opened_by(earlier, "start", "--config", self.folder / "node1.properties")

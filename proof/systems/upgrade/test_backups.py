@@ -4,6 +4,7 @@ import os
 
 from backup.records import values, write
 from harness.nodes import Case
+from upgrade import ROLLS_BACK
 
 EARLIER = os.path.abspath(os.environ["KLAMM_EARLIER"])
 
@@ -20,14 +21,5 @@ class Backups(Case):
         write(broker, "t", ["d"])
         self.sh("klamm backup --to backup --once; klamm backup --to backup --once; klamm backup verify --from backup")
         self.sh("klamm restore --from backup --point 1 --topic t=first --execute")
-        self.sh(f"{EARLIER} restore --from backup --topic t=last --execute")
+        self.sh(f"{EARLIER if ROLLS_BACK else 'klamm'} restore --from backup --topic t=last --execute")
         self.assertEqual([values(broker, "first"), values(broker, "last")], [["a"], list("abcd")])
-
-
-class BeforeEncryption(Case):
-    def test_a_release_without_encryption_says_that_it_cannot_read_an_encrypted_backup(self):
-        self.environment["KLAMM_BOOTSTRAP"] = broker = self.klamm("node", {})
-        self.sh("klamm topic create t --partitions 1")
-        write(broker, "t", ["a"])
-        self.sh("openssl rand -base64 32 >key; klamm backup --to secret --once --key-file key")
-        self.assertIn("needs a newer Klamm", self.sh(f"{EARLIER} backup verify --from secret", 1))

@@ -9,6 +9,7 @@ from harness.launcher import KLAMM
 from harness.mongo import ReplicaSet
 from harness.servers import PASSWORD
 from harness.waiting import becomes, until
+from upgrade import ROLLS_BACK
 
 EARLIER = os.path.abspath(os.environ["KLAMM_EARLIER"])
 
@@ -50,7 +51,7 @@ class Capture(unittest.TestCase):
         check(0)
         insert(1)
         check(1)
-        for step, binary in enumerate([KLAMM, EARLIER, KLAMM], start=1):
+        for step, binary in enumerate([KLAMM, EARLIER, KLAMM] if ROLLS_BACK else [KLAMM], start=1):
             worker.stop()
             insert(2 * step)
             worker.command[0] = binary

@@ -6,6 +6,7 @@ import unittest
 from harness.launcher import KLAMM, run
 from harness.waiting import becomes, until
 from tables.lake import Dev, by_duckdb, by_pyiceberg
+from upgrade import ROLLS_BACK
 
 EARLIER = os.path.abspath(os.environ["KLAMM_EARLIER"])
 
@@ -43,7 +44,7 @@ class Tables(unittest.TestCase):
         addresses = ["--url", dev.connect, "--registry", dev.registry, "--catalog", dev.url, "-b", dev.address]
         run(EARLIER, "table", "create", "users", "--partition-by=area", "-supkeep.interval.ms=1000", *addresses)
         check()
-        for step, binary in enumerate([KLAMM, EARLIER, KLAMM]):
+        for step, binary in enumerate([KLAMM, EARLIER, KLAMM] if ROLLS_BACK else [KLAMM]):
             restart(binary)
             change(step, None)
             change(3, {"a.b": 10 + step, "area": f"y{step}"})

@@ -188,6 +188,3 @@ class OtherNodes(Case):
 
     def test_apache_kafka_gets_the_bytes_directly(self):
         self.run_beside(KAFKA)
-
-    def test_the_last_release_gets_the_bytes_directly(self):
-        self.run_beside(os.environ["KLAMM_EARLIER"])

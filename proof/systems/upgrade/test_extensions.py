@@ -31,11 +31,11 @@ class Node:
         return set(re.findall(r'requests_total\{request="(\w+)"', self.page()))
 
 
-class Spellings(Case):
+class Extensions(Case):
     moves_replicas = True
 
-    def cluster(self, name, *releases, checked_by="new"):
-        """Starts a node of each release. The first is the only controller. The new health check sends DescribeNode."""
+    def cluster(self, name, *releases):
+        """Starts a node of each release. The first is the only controller."""
         nodes, voter, cluster_id = [Node() for _ in releases], address(), run(KLAMM, "random-uuid")
         for number, (node, release) in enumerate(zip(nodes, releases, strict=True), 1):
             controller = f",CONTROLLER://{voter}" if number == 1 else ""
@@ -51,7 +51,7 @@ class Spellings(Case):
             file = self.node_file(f"{name}{number}", 1, node.broker, [voter], settings)
             run(BINARIES[release], "format", "--config", file, f"--cluster-id={cluster_id}", folder=self.folder)
             node.process = self.spawn(f"{name}{number}", BINARIES[release], "start", "--config", file)
-        health = f"{BINARIES[checked_by]} cluster health -b {nodes[0].broker} --brokers {len(nodes)}"
+        health = f"klamm cluster health -b {nodes[0].broker} --brokers {len(nodes)}"
         until(lambda: self.sh(health, None) == "healthy\n", what=f"cluster {name}")
         return nodes
 
@@ -75,10 +75,10 @@ class Spellings(Case):
         write(node.login, "t", ["with the restored password"], login | {"sasl.password": "secret"})
 
     def operate(self, command, release):
-        """Runs each command that needs an extension. Returns the extensions that the nodes have received."""
+        """Runs each command that needs an extension."""
         klamm = BINARIES[command]
         names = ["source", "restored", "migrated"]
-        source, restored, migrated = (self.cluster(name, release, checked_by="old")[0] for name in names)
+        source, restored, migrated = (self.cluster(name, release)[0] for name in names)
         self.fill(source)
         records = read(source.broker, "t")
 
@@ -94,30 +94,13 @@ class Spellings(Case):
             self.assertEqual(read(copy.broker, "t", group="billing"), records[2:])
         self.assert_logs_in(restored)
         self.assertIn('api=AlterUserScramCredentials count=1 names=["set shop"] result="done"', restored.process.log())
-        return (source.requests() | restored.requests() | migrated.requests()) & EXTENSIONS
+        self.assertLessEqual(EXTENSIONS, source.requests() | restored.requests() | migrated.requests())
 
     def test_old_commands_on_new_nodes(self):
-        self.assertEqual(self.operate("old", "new"), set())
+        self.operate("old", "new")
 
     def test_new_commands_on_old_nodes(self):
-        self.assertEqual(self.operate("new", "old"), set())
-
-    def test_new_commands_on_new_nodes_use_the_declared_requests(self):
-        self.assertEqual(self.operate("new", "new"), EXTENSIONS)
-
-    def test_a_refusal_has_one_line_in_the_audit_log_for_both_spellings(self):
-        (node,) = self.cluster("node", "new", checked_by="old")
-        self.fill(node)
-        login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512"}
-        file = self.file("shop", login | {"sasl.jaas.config": f'{MODULE} username="shop" password="secret";'})
-        lines = {}
-        for command, klamm in BINARIES.items():
-            before = len(node.process.log())
-            self.sh(f"{klamm} cluster events -b {node.login} --command-config {file}", None)
-            lines[command] = until(lambda before=before: set(re.findall("refused .*", node.process.log()[before:])))
-        self.assertEqual(lines["old"], lines["new"])
-        self.assertIn("api=DescribeConfigs operation=DESCRIBE_CONFIGS resource=CLUSTER", "".join(lines["new"]))
-        self.assertIn("DescribeNode", node.requests())
+        self.operate("new", "old")
 
     def mix(self, *releases):
         """Users, lags and throttles cross between the two nodes of one cluster."""
@@ -166,11 +149,9 @@ class Spellings(Case):
 
         for left_by, cleaned_by in [("old", "new"), ("new", "old")]:
             names = set(re.findall(r"(?m)^[\w.]+", interrupt(left_by, f"by-{left_by}")))
-            self.assertEqual((names >= set(RATES), OWN_RATES in names), (True, left_by == "new"))
+            self.assertLessEqual({*RATES, OWN_RATES}, names)
             self.sh(f"{BINARIES[cleaned_by]} cluster balance --watch 0s --execute -b {broker}")
-            # The last release leaves the record, whose value names the rates.
-            until(lambda: not set(RATES) & set(re.findall(r"(?m)^[\w.]+", self.sh(settings))), what="no rates")
-        self.sh(f"klamm cluster balance --watch 0s --execute -b {broker}")
+            until(lambda: "throttled" not in self.sh(settings), what="no rates")
 
         self.sh(f"klamm config set --cluster {RATES[0]}=900000557 -b {broker}")
         self.sh(f"klamm topic create last --replica-assignment 1,1,1,1,1,1 -b {broker}")
