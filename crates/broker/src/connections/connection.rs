@@ -43,6 +43,9 @@ use crate::worker_threads::worker_pool;
 /// The idle time of connections that may be idle for ever (`connections.max.idle.ms` below 0).
 const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
 
+/// How long a connection whose credential was deleted stays open for the response to an administrative request.
+const REVOKED_ANSWER_MS: u64 = 2000;
+
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CloseReason {
@@ -73,6 +76,9 @@ pub(crate) enum CloseReason {
     /// The client could not log in.
     #[error("the client has not authenticated")]
     Unauthenticated,
+    /// The client's user or delegation token was deleted.
+    #[error("its credential was deleted")]
+    Revoked,
     /// The peer sent an invalid frame.
     #[error("{0}")]
     Frame(#[from] FrameError),
@@ -94,16 +100,21 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     } = client;
     let resetter = Resetter::of(&stream);
     let role = peer.role;
+    let watched_peer = peer.clone();
     let removed = seat.entrance.removed();
     let mut connection = Connection::new(broker.clone(), seat, stream, peer, unread);
 
     let ended = {
         let mut hung_up = pin!(hang_up(&broker, &mut hang_ups, role));
         let mut removed = pin!(removed);
+        let mut revoked = pin!(broker.security().revoked(&watched_peer));
         poll_fn(|cx| match hung_up.as_mut().poll(cx) {
             Poll::Ready(closed) => Poll::Ready(Err(closed)),
             Poll::Pending if removed.as_mut().poll(cx).is_ready() => {
                 Poll::Ready(Err(CloseReason::ListenerRemoved))
+            }
+            Poll::Pending if revoked.as_mut().poll(cx).is_ready() => {
+                Poll::Ready(Err(CloseReason::Revoked))
             }
             Poll::Pending => connection.poll(cx),
         })
@@ -138,6 +149,9 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         // The delay slows down password guessing.
         tokio::time::sleep(connection.failed_login_delay()).await;
     }
+    if matches!(closed, CloseReason::Revoked) {
+        connection.finish_held_request().await;
+    }
     // Requests before the one that ends the connection are still answered, as they would be if they came one at a
     // time.
     if matches!(
@@ -145,6 +159,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         CloseReason::Unauthenticated
             | CloseReason::Stopping
             | CloseReason::ListenerRemoved
+            | CloseReason::Revoked
             | CloseReason::Frame(_)
             | CloseReason::Request(_)
     ) {
@@ -610,6 +625,19 @@ impl Connection {
         Poll::Pending
     }
 
+    /// Waits briefly for the request that holds the connection. It may be the one that has deleted the client's own
+    /// user, and the client could not log in again to learn the outcome.
+    async fn finish_held_request(&mut self) {
+        let finished = poll_fn(|cx| {
+            if self.poll_answers(cx).is_err() || !self.is_held {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        });
+        let _ = tokio::time::timeout(Duration::from_millis(REVOKED_ANSWER_MS), finished).await;
+    }
+
     /// Sends the ready answers, for a short time at most, before the broker closes the connection.
     async fn send_what_is_ready(&mut self) {
         let send = poll_fn(|cx| {
@@ -637,6 +665,10 @@ impl Connection {
             }
             CloseReason::Request(RequestError::Fault) => {
                 tracing::debug!("closed the connection from {peer}: {closed}")
+            }
+            CloseReason::Revoked => {
+                let principal = self.peer.session.client().principal;
+                tracing::info!("closed the connection of {principal} from {peer}: {closed}");
             }
             CloseReason::Frame(_)
             | CloseReason::Request(_)

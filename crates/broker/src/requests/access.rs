@@ -169,6 +169,8 @@ pub(crate) fn check(
     context: &RequestContext<'_>,
     body: &Reader<'_>,
 ) -> Result<Verdict, RequestError> {
+    let session = &context.peer.session;
+    session.note_node_request(|| is_between_nodes(context));
     if context.broker.security().authorizer().is_none() {
         return Ok(Ok(()));
     }

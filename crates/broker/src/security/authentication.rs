@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::Security;
 use super::credentials::ListenerCredentials;
 use super::listener_security::ListenerSecurity;
+use super::revocation::StoredCredential;
 use crate::response::{HandlerResult, Outcome, RequestError, Response};
 use crate::security::peer::Peer;
 
@@ -45,6 +46,10 @@ pub(crate) struct Client {
     pub(crate) groups: Groups,
     /// Whether it logged in by a delegation token.
     pub(crate) by_delegation_token: bool,
+    /// `None` if its login did not use the metadata.
+    pub(super) credential: Option<StoredCredential>,
+    /// Whether it has sent a request that only nodes send, and had the permission to.
+    pub(super) has_sent_node_request: bool,
     /// How it logged in, and from when it may do so again; `None` if it did not.
     login: Option<(Mechanism, Instant)>,
     expires: Option<Instant>,
@@ -59,7 +64,7 @@ struct Login {
     /// The client's previous identity, if it logs in again.
     previous: Option<Client>,
     begun_at: Instant,
-    /// The user that its first message names, for the audit log.
+    /// The user that its first message names, or the id of its delegation token.
     claimed_user: Option<String>,
     /// Whether the audit log has its failure. A refused token is answered by a challenge first.
     has_failed: bool,
@@ -88,6 +93,8 @@ impl Client {
             principal: Arc::new(principal),
             groups: Groups::default(),
             by_delegation_token: false,
+            credential: None,
+            has_sent_node_request: false,
             login: None,
             expires: None,
         }
@@ -130,6 +137,21 @@ impl Session {
                 ..
             }) => client.clone(),
             _ => Client::unauthenticated(Principal::anonymous()),
+        }
+    }
+
+    /// Notes that the client is a node, if its session depends on a stored credential and `is_node_request` says so.
+    pub(crate) fn note_node_request(&self, is_node_request: impl FnOnce() -> bool) {
+        // `is_node_request` reads the session, so the lock is not held during that call.
+        let is_unknown = matches!(
+            &*self.0.lock(),
+            SessionState::Open(client) if client.credential.is_some() && !client.has_sent_node_request
+        );
+        if is_unknown
+            && is_node_request()
+            && let SessionState::Open(client) = &mut *self.0.lock()
+        {
+            client.has_sent_node_request = true;
         }
     }
 
@@ -217,6 +239,14 @@ impl Session {
         let step = match login.server.respond(message, &credentials, now_ms) {
             Ok(Step::Done(bytes, identity)) => login
                 .finish(identity, listener, now_ms)
+                .and_then(|(client, lifetime_ms)| {
+                    // The credential was looked up at the first message, and may have been deleted since.
+                    if security.has_credential(&client) {
+                        Ok((client, lifetime_ms))
+                    } else {
+                        Err(Refusal::Untold("the credential was deleted"))
+                    }
+                })
                 .map(|client| (bytes, Some(client))),
             Ok(Step::Challenge(bytes)) => Ok((bytes, None)),
             Err(refusal) => Err(refusal),
@@ -309,9 +339,20 @@ impl Login {
             Duration::ZERO
         };
         let lifetime_ms = [of_credential, of_listener].into_iter().flatten().min();
+        let credential = match self.mechanism {
+            Mechanism::Scram(_) if identity.by_delegation_token => {
+                let token_id = self.claimed_user.as_deref().unwrap_or_default();
+                Some(StoredCredential::Token(token_id.into()))
+            }
+            Mechanism::Scram(_) => Some(StoredCredential::OfUser),
+            Mechanism::Plain | Mechanism::OauthBearer | Mechanism::Gssapi => None,
+        };
+        let previous = self.previous.as_ref();
         let client = Client {
             principal: Arc::new(principal),
             groups: identity.groups,
+            credential,
+            has_sent_node_request: previous.is_some_and(|client| client.has_sent_node_request),
             by_delegation_token: identity.by_delegation_token,
             login: Some((self.mechanism, self.begun_at + pause)),
             expires: lifetime_ms.map(|limit| Instant::now() + Duration::from_millis(limit as u64)),

@@ -2,6 +2,7 @@
 //!
 //! - [`authentication`]: the session of each connection, and logging in.
 //! - [`authorization`]: what a user may do.
+//! - [`revocation`]: the end of sessions whose user or token was deleted.
 //! - [`audit`]: the log of refusals, failed logins and changes.
 //! - [`peer`]: the other end of a connection.
 //! - [`listener_security`]: one listener's certificates and logins; [`transport`] reloads them.
@@ -22,6 +23,7 @@ pub(crate) mod forwarded;
 pub(crate) mod listener_security;
 mod logins;
 pub(crate) mod peer;
+mod revocation;
 mod signing_keys;
 pub(crate) mod stored_credentials;
 pub(crate) mod token_expiry;
@@ -34,6 +36,7 @@ use klamm_config::{BrokerConfig, Layers, NodeConfig, SecurityConfig};
 use klamm_metadata::MetadataImage;
 use klamm_security::acl::Authorizer;
 use klamm_security::{InvalidPrincipal, Principal};
+use tokio::sync::watch;
 
 use self::audit::AuditLog;
 use self::client_quotas::ClientQuotas;
@@ -54,6 +57,8 @@ pub(crate) struct Security {
     authorizer: Option<ArcSwap<Authorizer>>,
     /// The metadata that the authorizer and the quotas were made from.
     followed: ArcSwap<MetadataImage>,
+    /// Notified when the SCRAM credentials or the delegation tokens in `followed` have changed.
+    credential_changes: watch::Sender<()>,
 }
 
 /// The settings of security, read and checked before the node opens anything.
@@ -111,6 +116,7 @@ impl Security {
             transport,
             quotas: ClientQuotas::new(&config),
             followed: ArcSwap::default(),
+            credential_changes: watch::Sender::default(),
             stored_credentials,
             config,
         }
@@ -156,7 +162,7 @@ impl Security {
         (!self.authorizer()?.is_super_user(&principal)).then_some(principal)
     }
 
-    /// Makes authorizer and quotas follow the metadata. Only the task that applies images calls it.
+    /// Makes authorizer, quotas and sessions follow the metadata. Only the task that applies images calls it.
     pub(crate) fn follow(&self, image: &Arc<MetadataImage>) {
         let before = self.followed.swap(image.clone());
         if let Some(authorizer) = &self.authorizer
@@ -170,6 +176,10 @@ impl Security {
         if before.client_quotas != image.client_quotas {
             self.quotas
                 .follow(&before.client_quotas, &image.client_quotas);
+        }
+
+        if before.scram != image.scram || before.delegation_tokens != image.delegation_tokens {
+            self.credential_changes.send_replace(());
         }
     }
 }
