@@ -204,6 +204,8 @@ fn defaults(count: usize) -> Vec<String> {
         "group.streams.initial.rebalance.delay.ms=0".to_owned(),
         "controller.quorum.election.timeout.ms=200".to_owned(),
         "klamm.worker.threads=1".to_owned(),
+        // A test's records need not survive a power loss.
+        "klamm.durable.writes.enable=false".to_owned(),
         // A busy test machine makes any disk look unresponsive.
         "klamm.disk.timeout.ms=0".to_owned(),
     ];

@@ -26,6 +26,9 @@ pub const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 /// are synced together, and neither a deletion nor unchanged high watermarks rewrite a checkpoint.
 pub const MANY_LOGS: usize = 256;
 
+/// From this many logs on, one sync of their volume costs less than a sync of each.
+pub(crate) const VOLUME_SYNC_LOGS_MIN: usize = 16;
+
 /// A segment of this size or more has disk blocks reserved ahead of its end: an eighth of its size.
 pub(crate) const RESERVING_SEGMENT_BYTES_MIN: u64 = 2 << 20;
 

@@ -68,7 +68,7 @@ pub use log::{
 pub use log::{
     Cleaner, ClosedSegment, Flusher, JournalWriter, Lifecycle, LocalSegments, LocalTier, LogReader,
     LogRetention, LogWriter, PreparedTruncation, ProducerTable, SegmentSummary, TierStart,
-    TierStartError, Truncator, flush_together,
+    TierStartError, Truncator, flush_together, sync_records,
 };
 pub use producers::{
     AppendOrigin, BatchMetadata, ProducerError, ProducerState, VerificationGuard, read_snapshot,

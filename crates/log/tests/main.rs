@@ -13,6 +13,7 @@ mod many;
 mod missing_indexes;
 mod model;
 mod moves;
+mod record_sync;
 mod repair;
 mod support;
 mod trash;

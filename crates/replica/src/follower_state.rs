@@ -12,6 +12,9 @@ pub struct LogPosition {
     /// Up to where the leader's own copy counts: the log's end, or what is flushed where records are to be
     /// flushed before they count.
     pub own_offset: i64,
+    /// The offset up to which the leader's copy counts while no other replica is in the ISR. It is
+    /// the durable offset, unless `klamm.durable.writes.enable` is off.
+    pub sole_copy_offset: i64,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max_ms: i64,
     /// `min.insync.replicas`.

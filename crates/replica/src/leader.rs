@@ -9,6 +9,7 @@
 //! - The high watermark is at or below the end of every replica that is in the ISR or may be by the proposal
 //!   on its way (the maximal ISR): whichever of them is elected has what was acknowledged.
 //! - It does not advance while the committed ISR is smaller than `min.insync.replicas` (KIP-966).
+//! - A leader that is alone in the committed ISR commits only what is on its disk.
 //! - A proposal adds only replicas that have everything below the high watermark and below the start of this
 //!   leader's epoch, whose broker is neither fenced nor shutting down, and which fetched as the incarnation
 //!   that is registered (KIP-903).
@@ -17,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::partition::Partition;
+use klamm_metadata::partition::{Partition, effective_min_isr};
 
 use crate::follower_state::{FollowerFetch, FollowerState, LogPosition};
 
@@ -176,7 +177,7 @@ impl Leader {
 
     /// Returns `min.insync.replicas`, limited to the number of replicas.
     pub fn min_isr(&self, min_insync_replicas: i32) -> usize {
-        (min_insync_replicas.max(0) as usize).min(self.followers.len() + 1)
+        effective_min_isr(min_insync_replicas, self.followers.len() + 1)
     }
 
     /// Returns the lowest log start offset of the live replicas; `own` is the leader's. All of them
@@ -481,7 +482,14 @@ impl Leader {
             .followers()
             .filter(is_waited_for)
             .map(|(_, state)| state.end_offset);
-        Some(ends.fold(moment.own_offset, i64::min))
+
+        // A follower that is still joining is no second copy. After a power loss, this leader would
+        // be elected again and the follower truncated.
+        let own_offset = match self.isr.len() {
+            1 => moment.own_offset.min(moment.sole_copy_offset),
+            _ => moment.own_offset,
+        };
+        Some(ends.fold(own_offset, i64::min))
     }
 
     fn is_in_maximal_isr(&self, id: i32) -> bool {

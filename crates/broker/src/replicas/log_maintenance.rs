@@ -24,6 +24,9 @@ const SWEEP_MS: i64 = 1000;
 /// The bounds of the time between two looks for logs that are due for a flush by time.
 const FLUSH_PERIOD_MS: RangeInclusive<i64> = 10..=1000;
 
+/// How often new records are synced, with `klamm.durable.writes.enable`.
+const BACKGROUND_SYNC_MS: i64 = 1000;
+
 /// How often the logs that were not written since the last time give up the bytes that they keep in memory.
 const IDLE_TAILS_MS: i64 = 5000;
 
@@ -111,6 +114,12 @@ const TASKS: &[PeriodicTask] = &[
         interval_ms: flush_period_ms,
         first_delay_ms: flush_period_ms,
         work: flush_by_time,
+    },
+    PeriodicTask {
+        name: "background sync",
+        interval_ms: |_| BACKGROUND_SYNC_MS,
+        first_delay_ms: |_| BACKGROUND_SYNC_MS,
+        work: |context| context.replicas.flush_queues.background.start_rounds(),
     },
     PeriodicTask {
         name: "check for failed syncs",

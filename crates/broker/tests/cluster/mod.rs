@@ -2,7 +2,7 @@
 
 mod answers;
 mod bad_sector;
-mod coordinators;
+pub(crate) mod coordinators;
 mod directories;
 mod envelopes;
 mod franz_go;

@@ -1,6 +1,7 @@
 //! Brokers and their log directories: what they start on, what they refuse, what becomes of failing disks,
 //! and what readers get.
 
+mod durable_writes;
 mod fetches;
 mod formatting;
 mod idle_partitions;

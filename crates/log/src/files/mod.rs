@@ -85,6 +85,10 @@ impl PartitionDir {
         &*self.disk
     }
 
+    pub(crate) fn volume(&self) -> &Volume {
+        &self.volume
+    }
+
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
         self.volume.journal.get()
     }

@@ -10,6 +10,7 @@ use klamm_protocol::Uuid;
 
 use super::Log;
 use super::flush::Exclusion;
+use super::record_sync::sync_own_files;
 use crate::bounds::JOURNAL_RANGE_BYTES_MAX;
 use crate::checkpoint::PartitionMetadata;
 use crate::disk;
@@ -36,10 +37,13 @@ struct JournalProgress {
     next: Option<SegmentPosition>,
     /// It is read before the first entry.
     identity: Option<Identity>,
-    /// Counts the times that `next` was reset. An entry of an earlier era says nothing about the
-    /// log as it is.
-    era: u64,
+    era: Era,
 }
+
+/// Counts a log's truncations and renames. A sync that began in an earlier era says nothing about
+/// the log as it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Era(u64);
 
 #[derive(Clone, Copy, Debug)]
 /// A position in a segment's log file.
@@ -59,7 +63,7 @@ struct PendingEntry<'a> {
     journal: &'a Journal,
     sequence: Sequence,
     end_offset: i64,
-    era: u64,
+    era: Era,
 }
 
 impl Default for JournalState {
@@ -76,6 +80,19 @@ impl JournalState {
         self.offset.load(Ordering::Acquire)
     }
 
+    pub(super) fn era(&self) -> Era {
+        self.state.lock().era
+    }
+
+    /// Notes that the records below `end_offset` are durable. Returns false if `era` has ended.
+    pub(super) fn raise(&self, era: Era, end_offset: i64) -> bool {
+        let state = self.state.lock();
+        if state.era == era {
+            self.offset.fetch_max(end_offset, Ordering::AcqRel);
+        }
+        state.era == era
+    }
+
     /// Notes that a flush has synced the active segment up to this end.
     pub(super) fn note_flush(&self, segment: &Segment, end: SegmentEnd) {
         self.state.lock().next = Some(SegmentPosition {
@@ -88,7 +105,7 @@ impl JournalState {
     pub(super) fn note_cut(&self, offset: i64) {
         let mut state = self.state.lock();
         state.next = None;
-        state.era += 1;
+        state.era.0 += 1;
         self.offset.fetch_min(offset, Ordering::AcqRel);
     }
 }
@@ -111,7 +128,11 @@ pub fn flush_together(logs: &[Arc<Log>]) -> Vec<Result<(), StorageError>> {
     {
         Some(Err(error)) if !error.is_full() => Err(log.failed(error)),
         Some(Ok(())) => Ok(()),
-        _ => log.flush_all(),
+        _ => match log.flush_all() {
+            // The leader epochs need a new file. The records do not, and commits wait only for them.
+            Err(error) if error.is_full() => sync_own_files(log),
+            flushed => flushed,
+        },
     };
     logs.iter().zip(added).map(finish).collect()
 }
@@ -131,10 +152,8 @@ pub struct JournalWriter<'a> {
 impl<'a> JournalWriter<'a> {
     /// Whether [`flush_together`] would probably use the journal for this log now. It does not wait.
     pub fn suits_journal(&self) -> bool {
-        let config = self.log.config.load();
         let segment = self.log.segments.active();
-        (config.flush_messages != i64::MAX || config.flush_ms != i64::MAX)
-            && self.journal_position(&segment, segment.end()).is_some()
+        self.journal_position(&segment, segment.end()).is_some()
             && self
                 .log
                 .journal()
@@ -218,17 +237,11 @@ impl<'a> JournalWriter<'a> {
     fn commit_entry(&self, added: &PendingEntry<'_>) -> Result<(), StorageError> {
         added.journal.commit(added.sequence)?;
 
-        let state = self.log.journaled.state.lock();
-        if state.era == added.era {
-            self.log
-                .journaled
-                .offset
-                .fetch_max(added.end_offset, Ordering::AcqRel);
+        if self.log.journaled.raise(added.era, added.end_offset) {
             return Ok(());
         }
 
         // The log was truncated or renamed since the entry was added.
-        drop(state);
         self.log.flush_all()
     }
 

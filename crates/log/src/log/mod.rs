@@ -39,6 +39,7 @@ mod open;
 mod producer_loader;
 mod producer_table;
 mod read;
+mod record_sync;
 mod recovery;
 mod reindex;
 mod repair;
@@ -73,6 +74,7 @@ pub use offer::Offer;
 pub use open::{LastWriter, LogOpening, RecoveryReport, Truncation};
 pub use producer_table::ProducerTable;
 pub use read::{FileSlice, LogReader, ReadError, ReadHint, Slice};
+pub use record_sync::sync_records;
 pub use repair::{Filled, Hole, LogRepair};
 pub use retention::{DeletedSegments, LogRetention};
 pub use scrub::{ScrubPosition, ScrubStep, Scrubber};
@@ -143,7 +145,7 @@ struct LockedState {
     /// The replica's current leader epoch, or −1 before the first. Appends for an earlier one are
     /// refused.
     leader_epoch: i32,
-    /// Whether there are no other replicas, so that what is appended is committed.
+    /// Whether an append commits its records, because neither a follower nor a sync is awaited.
     is_alone: bool,
     /// The offset and epoch of each batch whose falling epoch made a follower refuse the last
     /// response. If the leader sends the same ones again, they are accepted.
@@ -418,8 +420,8 @@ impl Log {
 
     /// Starts a leader epoch, and fences appends for earlier ones.
     ///
-    /// `is_alone` says that there is no other replica. An append then raises the high watermark
-    /// itself, unless it must be flushed first.
+    /// `is_alone` says that this replica's copy commits a record, even unsynced. An append then
+    /// raises the high watermark itself, unless `flush.messages` requires a flush first.
     pub fn begin_epoch(&self, leader_epoch: i32, is_alone: bool) {
         let mut state = self.state.lock();
         state.leader_epoch = leader_epoch;

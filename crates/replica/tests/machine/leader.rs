@@ -146,6 +146,25 @@ fn the_leaders_own_copy_counts_once_it_is_written() {
 }
 
 #[test]
+fn a_leader_that_is_alone_in_the_isr_commits_only_what_is_on_its_disk() {
+    let synced_to = |sole_copy_offset, high_watermark| LogPosition {
+        sole_copy_offset,
+        ..moment(0, high_watermark, 14)
+    };
+    let mut leader = leader(&[1]);
+    assert_eq!(leader.appended(synced_to(10, 10)), LeaderStep::default());
+    assert_eq!(leader.appended(synced_to(12, 10)), advance(12));
+
+    // A follower counts as a second copy only once the controller has added it.
+    let members = [(1, 101), (2, 102)];
+    let joining = leader.fetched(fetch(2, 14), synced_to(12, 12));
+    assert_eq!(joining, Ok(propose(7, &members)));
+    let pending = proposed(7, &members);
+    let joined = leader.proposal_answered(&pending, altered(8, &[1, 2]), synced_to(12, 12));
+    assert_eq!(joined, advance(14));
+}
+
+#[test]
 fn a_follower_joins_at_the_end_of_a_log_that_was_truncated_below_the_epochs_start() {
     let mut leader = leader(&[1]);
     assert_eq!(

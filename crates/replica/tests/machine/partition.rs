@@ -30,6 +30,7 @@ pub(crate) fn moment(now_ms: i64, high_watermark: i64, end_offset: i64) -> LogPo
         high_watermark,
         end_offset,
         own_offset: end_offset,
+        sole_copy_offset: end_offset,
         lag_time_max_ms: LAG_MS,
         min_insync_replicas: 1,
     }

@@ -174,6 +174,7 @@ impl Appender<'_> {
     /// Wakes the followers and consumers that wait for records. Returns the high watermark.
     pub(super) fn announce(&self, leadership: &Leadership, log: &Log, end_offset: i64) -> i64 {
         let partition = self.partition;
+        partition.flusher().sync_soon();
         if !leadership.is_alone {
             partition.leader().note_own_append();
             partition.waiters.log_end().advance(end_offset);
@@ -195,10 +196,12 @@ impl Appender<'_> {
         let leadership = self.check_writable(&batch, acks)?;
         let (log, appended) = self.append_to_log(&batch, how(leadership.leader_epoch))?;
         let end_offset = appended.last_offset + 1;
-        if appended.flush_due != FlushDue::No {
+        let high_watermark = self.announce(&leadership, &log, end_offset);
+        // The ISR is read after the announcement, which takes the role's lock. So either this append
+        // sees that the ISR has shrunk, or the change of the ISR sees this append.
+        if appended.flush_due != FlushDue::No || self.partition.flusher().is_awaited_by_commit() {
             due_flushes.add(self.partition);
         }
-        let high_watermark = self.announce(&leadership, &log, end_offset);
 
         // A duplicate is acknowledged like its original, whose flush may still be running.
         let may_be_unflushed =

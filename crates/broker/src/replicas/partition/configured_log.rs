@@ -82,7 +82,8 @@ impl Configurator<'_> {
             let _role = partition.role.lock();
             let leadership = partition.leadership();
             log.set_config(current.settings().log.clone());
-            log.begin_epoch(leadership.leader_epoch, leadership.is_alone);
+            let commits_on_append = leadership.commits_on_append(&current.settings());
+            log.begin_epoch(leadership.leader_epoch, commits_on_append);
             if leadership.is_here {
                 // The copy learns epochs from its batches, and the current epoch may have none yet.
                 log.assign_epoch(leadership.leader_epoch);

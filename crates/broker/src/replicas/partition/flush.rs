@@ -3,11 +3,12 @@
 
 use std::slice;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 
 use klamm_log::{Journal, Log, StorageError};
 use tokio::time::Instant;
 
+use super::background_sync::BackgroundSync;
 use super::flush_queues::Requester;
 use super::{FlushQueues, Partition};
 use crate::limits::RELAY_FLUSH_STEP_BYTES;
@@ -28,6 +29,8 @@ pub(super) struct FlushState {
     size_at_last_step: AtomicU64,
     /// Since when there may have been unflushed records, as [`Flusher::flush_if_due`] knows it.
     unflushed_since_ms: AtomicI64,
+    /// Whether the partition is listed for the next background sync.
+    is_listed: AtomicBool,
     /// Shared by all partitions of the node.
     queues: Arc<FlushQueues>,
 }
@@ -38,8 +41,13 @@ impl FlushState {
             phase: AtomicU8::new(IDLE),
             size_at_last_step: AtomicU64::new(0),
             unflushed_since_ms: AtomicI64::new(NEVER),
+            is_listed: AtomicBool::new(false),
             queues,
         }
+    }
+
+    pub(super) fn background(&self) -> &BackgroundSync {
+        &self.queues.background
     }
 
     #[cfg(test)]
@@ -107,6 +115,60 @@ impl Flusher<'_> {
         own_offset(&log) < log.log_end_offset()
     }
 
+    /// Whether this broker is the only in-sync replica, and has records that are not both synced
+    /// and committed. Records that another job has synced still need a flush to commit them.
+    pub(super) fn is_awaited_by_commit(&self) -> bool {
+        let partition = self.partition;
+        if !partition
+            .leadership()
+            .syncs_before_commit(&partition.settings())
+        {
+            return false;
+        }
+        let log = partition.log();
+        log.high_watermark().min(log.durable_offset()) < log.log_end_offset()
+    }
+
+    /// Starts the flush that a leader's commit waits for, and has any other records synced soon.
+    pub(super) fn resume(&self) {
+        let partition = self.partition;
+        if self.is_awaited_by_commit() || partition.leadership().is_here && self.owes_flush() {
+            self.start();
+        }
+        if partition.log().flusher().unflushed_records() > 0 {
+            self.sync_soon();
+        }
+    }
+
+    /// Lists the partition for the next background sync. Call it after an append.
+    pub(super) fn sync_soon(&self) {
+        let partition = self.partition;
+        let state = &partition.flush;
+        if partition.settings().has_durable_writes && !state.is_listed.swap(true, Ordering::AcqRel)
+        {
+            state.background().list(partition);
+        }
+    }
+
+    /// Takes the partition off the list, and returns whether the round must sync it.
+    pub(super) fn enter_background_round(&self) -> bool {
+        let partition = self.partition;
+        // This comes before the log end is read, so an append is either seen here or lists the
+        // partition again.
+        partition.flush.is_listed.swap(false, Ordering::AcqRel);
+        let log = partition.log();
+        if partition.is_retired() || log.is_failed() {
+            return false;
+        }
+
+        // An acknowledgement never rests on a sync of the volume, which some FUSE file systems ignore.
+        if self.is_awaited_by_commit() || self.owes_flush() {
+            self.start();
+            return false;
+        }
+        log.flusher().unflushed_records() > 0
+    }
+
     /// Starts a flush if a record would be unflushed for more than `flush.ms` at the next call,
     /// which comes after `period_ms`.
     pub(crate) fn flush_if_due(&self, now_ms: i64, period_ms: i64) {
@@ -143,9 +205,18 @@ impl Flusher<'_> {
 
     /// Returns the journal into which the next flush would probably go.
     pub(crate) fn suitable_journal(&self) -> Option<Arc<Journal>> {
-        let log = self.partition.log();
+        let partition = self.partition;
+        let log = partition.log();
         let journal = log.journal()?;
-        if !log.journal_writer().suits_journal() {
+
+        // An occasional flush, such as that of a full segment, is not worth a journal.
+        let config = log.config();
+        let is_frequent = config.flush_messages != i64::MAX
+            || config.flush_ms != i64::MAX
+            || partition
+                .leadership()
+                .syncs_before_commit(&partition.settings());
+        if !is_frequent || !log.journal_writer().suits_journal() {
             return None;
         }
         Some(Arc::clone(journal))
@@ -171,14 +242,20 @@ impl Flusher<'_> {
         }
     }
 
+    /// Wakes the waiting requests, which fail if the log has failed. Otherwise the cause may pass,
+    /// and the next background sync tries again.
+    pub(super) fn note_failure(&self, error: &StorageError) {
+        let partition = self.partition;
+        tracing::error!("{} cannot be flushed: {error}", partition.name());
+        partition.waiters.wake_all();
+        self.sync_soon();
+    }
+
     fn finish(&self, outcome: Result<Arc<Log>, StorageError>) {
         let partition = self.partition;
         match outcome {
             Ok(log) => self.note_flushed(&log),
-            Err(error) => {
-                tracing::error!("{} cannot be flushed: {error}", partition.name());
-                partition.waiters.wake_all();
-            }
+            Err(error) => self.note_failure(&error),
         }
         if !partition.flush.end() {
             self.flush_after_a_turn();

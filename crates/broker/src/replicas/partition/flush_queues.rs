@@ -10,12 +10,15 @@ use klamm_log::{Journal, StorageError};
 use tokio::sync::oneshot;
 
 use super::Partition;
+use super::background_sync::BackgroundSync;
 use super::flush::flush_as_requested;
 
 /// A directory has a queue while its flushes run.
 #[derive(Default)]
 pub(crate) struct FlushQueues {
     queues: Mutex<Vec<Queue>>,
+    /// The partitions whose records no request waits for.
+    pub(crate) background: Arc<BackgroundSync>,
 }
 
 struct Queue {

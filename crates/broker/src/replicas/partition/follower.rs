@@ -118,6 +118,7 @@ impl<'a> Follower<'a> {
                 Err(error @ AppendError::Storage(_)) => storage_error = Some(error),
                 Err(error) => return Err(error.into()),
             }
+            partition.flusher().sync_soon();
             let end_offset = log.log_end_offset();
             // This replica may have given these offsets up as a leader. They are lost only if the
             // present leader reports that too.

@@ -214,11 +214,17 @@ impl LeaderDriver<'_> {
     /// Returns the machine's view of the log and the settings.
     pub(super) fn log_position(&self, log: &Log) -> LogPosition {
         let settings = self.partition.settings();
+        let own_offset = own_offset(log);
         LogPosition {
             now_ms: self.partition.environment.clock.monotonic_ms(),
             high_watermark: log.high_watermark(),
             end_offset: log.log_end_offset(),
-            own_offset: own_offset(log),
+            own_offset,
+            sole_copy_offset: if settings.has_durable_writes {
+                log.durable_offset()
+            } else {
+                own_offset
+            },
             lag_time_max_ms: settings.replica_lag_time_max_ms,
             min_insync_replicas: settings.topic.min_insync_replicas,
         }

@@ -1,6 +1,6 @@
 //! A snapshot of a partition's leadership, and the checks that requests make against it.
 
-use klamm_metadata::partition::Partition as Registration;
+use klamm_metadata::partition::{Partition as Registration, effective_min_isr};
 use klamm_protocol::ErrorCode;
 use klamm_replica::Leader;
 
@@ -52,6 +52,16 @@ impl Leadership {
     /// Whether this broker leads, and other replicas are in sync.
     pub(crate) fn has_followers(&self) -> bool {
         self.is_here && self.isr_len > 1
+    }
+
+    /// Whether an append commits its own records, because it awaits neither a follower nor a sync.
+    pub(super) fn commits_on_append(&self, settings: &PartitionSettings) -> bool {
+        self.is_alone && !settings.has_durable_writes
+    }
+
+    /// Whether this broker leads as the only in-sync replica, and commits only what it has synced.
+    pub(super) fn syncs_before_commit(&self, settings: &PartitionSettings) -> bool {
+        self.is_here && self.isr_len == 1 && settings.has_durable_writes
     }
 
     /// Checks that this broker leads in the epoch that a client knows (KIP-320), −1 for none.
@@ -155,7 +165,6 @@ impl Leadership {
     }
 
     fn min_isr(&self, settings: &PartitionSettings) -> usize {
-        let configured = settings.topic.min_insync_replicas.max(0) as usize;
-        configured.min(self.replica_count)
+        effective_min_isr(settings.topic.min_insync_replicas, self.replica_count)
     }
 }

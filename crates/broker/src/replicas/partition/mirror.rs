@@ -135,6 +135,7 @@ impl MirrorWriter<'_> {
         partition
             .appender()
             .announce(&leadership, &log, log.log_end_offset());
+        partition.flusher().resume();
         match appended {
             Ok(appended) => Ok(MirrorEnd {
                 end_offset: appended.last_offset + 1,

@@ -1,7 +1,8 @@
 //! A partition on this broker: its log, its leadership, and the requests that wait for it.
 //!
-//! With a single replica an append is committed at once, or after its flush if `flush.messages`
-//! requires one. With followers, the leader machine of `klamm-replica` advances the high watermark.
+//! The leader machine of `klamm-replica` advances the high watermark: when the in-sync followers
+//! have the records, or after a flush if there are none. Only a single replica without
+//! `klamm.durable.writes.enable` commits with the append itself.
 //!
 //! [`Partition`] only composes components, which own their state and locks. Each job is a small
 //! type that borrows them, as in `partition.appender().append(..)`.
@@ -17,6 +18,7 @@
 
 mod acks;
 mod append;
+mod background_sync;
 mod batch_reader;
 mod configured_log;
 mod early_acks;

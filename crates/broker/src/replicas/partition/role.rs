@@ -1,6 +1,6 @@
 //! Whether this broker leads or follows a partition, and the lock under which that changes.
 //!
-//! The appends and fetches of an only replica do not take the lock, because the log itself commits
+//! The appends and fetches of an only replica do not take the lock, because the log or a flush commits
 //! its records. A follower's fetch or a controller's response is handled under the lock, so it
 //! applies only in the leader epoch that it was meant for.
 

@@ -25,6 +25,8 @@ pub(crate) struct PartitionSettings {
     pub(crate) produce: ProduceRules,
     /// How long a follower may lack something before it is out of sync.
     pub(crate) replica_lag_time_max_ms: i64,
+    /// `klamm.durable.writes.enable`.
+    pub(crate) has_durable_writes: bool,
     /// Leaders whose followers that are out of sync get no more than a bound allows.
     pub(crate) throttled_leaders: ThrottledReplicas,
     /// Followers that fetch no more than a bound allows while they are behind.
@@ -76,6 +78,7 @@ impl PartitionSettings {
                 &topic.follower_replication_throttled_replicas,
             ),
             replica_lag_time_max_ms: broker.replica_lag_time_max_ms,
+            has_durable_writes: broker.klamm_durable_writes_enable,
             topic: Arc::new(topic),
             mirror: None,
         }

@@ -146,7 +146,7 @@ pub(crate) fn append(log: &Log, values: i64) {
         .unwrap();
 }
 
-fn produce(partition: &Arc<Partition>, due_flushes: &mut DueFlushes) -> AppendInfo {
+pub(super) fn produce(partition: &Arc<Partition>, due_flushes: &mut DueFlushes) -> AppendInfo {
     partition
         .appender()
         .append(
@@ -157,6 +157,24 @@ fn produce(partition: &Arc<Partition>, due_flushes: &mut DueFlushes) -> AppendIn
             due_flushes,
         )
         .unwrap()
+}
+
+/// Makes this broker a follower, and appends the leader's first batch.
+pub(super) fn follow_one_batch(partition: &Arc<Partition>) {
+    partition
+        .transitions()
+        .apply(2, &led(5), &cluster(&[1, 2]).cluster);
+    let mut fetched = batch(1);
+    fetched.stamp(0, 5);
+    let fetched = FetchedRecords {
+        records: &fetched.into_bytes(),
+        high_watermark: 0,
+        log_start_offset: 0,
+    };
+    let follower = partition.follower();
+    follower
+        .append(follower.position().unwrap(), fetched)
+        .unwrap();
 }
 
 fn batch(values: i64) -> AcceptedBatch<'static> {
@@ -196,6 +214,31 @@ fn the_flushes_of_a_request_start_after_its_last_append() {
     assert_eq!(under_way(), [false; 3]);
     drop(due_flushes);
     assert_eq!(under_way(), [true, true, false]);
+}
+
+#[test]
+fn a_leader_whose_isr_shrinks_to_itself_flushes_before_it_commits() {
+    let partition = led_partition("t");
+    produce(&partition, &mut DueFlushes::default());
+    assert!(!partition.flush.is_running());
+
+    let alone = Registration {
+        isr: [1].as_slice().into(),
+        partition_epoch: 6,
+        ..led(5)
+    };
+    partition
+        .transitions()
+        .apply(1, &alone, &cluster(&[1, 2]).cluster);
+    assert!(partition.flush.is_running());
+    assert_eq!(partition.high_watermark(), 0);
+    // With `acks=1`, a producer does not wait for that flush.
+    assert!(produce(&partition, &mut DueFlushes::default()).is_settled());
+
+    let log = partition.log();
+    log.flush(2).unwrap();
+    partition.flusher().note_flushed(&log);
+    assert_eq!(partition.high_watermark(), 2);
 }
 
 /// Nothing of a full segment may be lost that the segments behind it still have.

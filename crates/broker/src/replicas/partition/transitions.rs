@@ -7,7 +7,6 @@ use klamm_metadata::cluster::ClusterImage;
 use klamm_metadata::partition::Partition as Registration;
 use klamm_replica::{IsrProposal, Leader};
 
-use super::flush::own_offset;
 use super::leader::live_epoch;
 use super::role::RoleGuard;
 use super::{GapPolicy, Leadership, Partition};
@@ -89,7 +88,10 @@ impl RoleTransitions<'_> {
 
         // The log is fenced first. From here on it rejects appends of earlier epochs, so the log
         // end that is read below is where the new epoch starts.
-        log.begin_epoch(new.leader_epoch, new.is_alone);
+        log.begin_epoch(
+            new.leader_epoch,
+            new.commits_on_append(&partition.settings()),
+        );
         if new.is_here && is_new_epoch {
             log.assign_epoch(new.leader_epoch);
             partition.mirror().begin_epoch(&mut role, old.leader_epoch);
@@ -104,6 +106,10 @@ impl RoleTransitions<'_> {
             None
         };
         drop(role);
+
+        // A recovered log may have unsynced records, and a leader whose ISR has shrunk may need a
+        // flush to commit. Without this, both would wait for the next append.
+        partition.flusher().resume();
 
         // Waiting requests check the leadership again, and fail if it is gone.
         if is_new_epoch || old.is_here != new.is_here {
@@ -173,12 +179,6 @@ impl RoleTransitions<'_> {
         role.check_machine();
         role.publish(leadership);
         driver.note_low_watermark(role);
-
-        // Unflushed records may keep the leader's own copy from counting. Without this flush the
-        // high watermark would wait for the next append.
-        if own_offset(&log) < log.log_end_offset() {
-            partition.flusher().start();
-        }
         driver.carry_out(step)
     }
 }

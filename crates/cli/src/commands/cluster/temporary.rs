@@ -30,7 +30,7 @@ Examples:
 Once the cluster is ready, the command prints one line of JSON with
 bootstrap_servers, registry_url and faults_url. The registry starts on its
 first request, so the cluster has no topics until then. Ctrl-C or SIGTERM stops
-the cluster and deletes its data.";
+the cluster and deletes its data. Records are never synced to disk.";
 
 const FREE_PORT: &str = "127.0.0.1:0";
 const OWN_REGISTRY: &str = "klamm.registry.listener";

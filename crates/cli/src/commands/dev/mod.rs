@@ -51,8 +51,9 @@ Examples:
   # for clients in other containers, which reach this one as kafka
   klamm dev --host 0.0.0.0 --advertise kafka
 
-No service requires authentication. Ctrl-C stops all services, and running the
-same command again reuses the data.";
+No service requires authentication. Records are not synced to disk, so a power
+loss can take acknowledged ones. Ctrl-C stops all services, and running the same
+command again reuses the data.";
 
 const LOOPBACK: &str = "127.0.0.1";
 /// The id of the clients in this process, which faults spare.
@@ -130,6 +131,7 @@ impl Dev {
         let began = Instant::now();
         self.check_ports()?;
         let loaded = self.load()?;
+        let has_durable_writes = loaded.broker.klamm_durable_writes_enable;
         // The files are read and the port for fault injection is bound first, so that a mistake starts no broker.
         let stack = self.apply.as_deref().map(Stack::read).transpose()?;
         let worker_settings = self.worker.read()?;
@@ -182,6 +184,7 @@ impl Dev {
                 },
                 schemas,
                 worker_settings,
+                has_durable_writes,
                 faults: faults_port.map(|port| self.advertised(port)),
             };
             self.serve(&surroundings, stack, end, began).await
@@ -218,7 +221,8 @@ impl Dev {
             validation::URL,
             self.advertised(self.registry_port)
         );
-        let set = [advertised, registry]
+        let unsynced = "klamm.durable.writes.enable=false".to_owned();
+        let set = [advertised, registry, unsynced]
             .into_iter()
             .chain(self.set.iter().cloned())
             .collect();

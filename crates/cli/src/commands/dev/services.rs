@@ -31,6 +31,7 @@ pub(super) struct Surroundings {
     pub(super) schemas: SchemasSlot,
     /// The worker's settings that the user has given.
     pub(super) worker_settings: Settings,
+    pub(super) has_durable_writes: bool,
     /// The address of the API of faults.
     pub(super) faults: Option<String>,
 }
@@ -179,6 +180,7 @@ impl Dev {
                 ("REST", self.rest_port.map(|port| self.advertised(port))),
                 ("faults", surroundings.faults.clone()),
             ],
+            surroundings.has_durable_writes,
             began,
         );
 
@@ -278,6 +280,7 @@ fn port_of(address: &str) -> Option<u16> {
 fn tell_ready(
     [broker, registry, connect, console]: [&str; 4],
     further: [(&str, Option<String>); 3],
+    has_durable_writes: bool,
     began: Instant,
 ) {
     supervisor::set_setting_up(false);
@@ -286,11 +289,16 @@ fn tell_ready(
     let line =
         |(name, address): (&str, Option<String>)| Some(format!("  {name:10}http://{}\n", address?));
     let further: String = further.into_iter().filter_map(line).collect();
+    let durability = if has_durable_writes {
+        ""
+    } else {
+        "klamm: records are not synced to disk; to sync them, add --set klamm.durable.writes.enable=true\n"
+    };
     let took = began.elapsed().as_millis();
     // A failure is ignored, because it cannot be reported anywhere.
     let _ = writeln!(
         io::stderr(),
         "  broker    {broker}\n  registry  {registry}\n  Connect   {connect}\n  console   {console}\n\
-         {further}klamm: everything is ready after {took} ms; Ctrl-C stops it"
+         {further}{durability}klamm: everything is ready after {took} ms; Ctrl-C stops it"
     );
 }

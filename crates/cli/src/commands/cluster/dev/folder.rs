@@ -130,7 +130,9 @@ impl Folder {
              offsets.topic.replication.factor={replicas}\n\
              share.coordinator.state.topic.replication.factor={replicas}\n\
              share.coordinator.state.topic.min.isr={min_isr}\n\
-             group.initial.rebalance.delay.ms=0\n",
+             group.initial.rebalance.delay.ms=0\n\
+             # Records are not synced to disk, so a power loss can take acknowledged ones.\n\
+             klamm.durable.writes.enable=false\n",
             self.voters(),
             data.join("data").display()
         ))

@@ -27,7 +27,8 @@ Each node has a directory with its own server.properties, which you can edit:
 it is written once and never overwritten. Controller ports are 100 higher than
 broker ports. A node that exits is not restarted. Ctrl-C stops all nodes, and
 running the same command again reuses their data. If you increase --nodes, the
-new nodes join as brokers and are not voters.";
+new nodes join as brokers and are not voters. Records are not synced to disk, so
+a power loss can take acknowledged ones.";
 
 /// How long nodes may take to stop before they are killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);

@@ -1,0 +1,85 @@
+//! A leader without in-sync followers acknowledges only what survives a power loss.
+
+use klamm_harness::in_process::{Cluster, Node, Role};
+use klamm_harness::waiting::{equal, until};
+use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_protocol::ErrorCode;
+
+use crate::cluster::coordinators::{commit, committed, coordinator};
+
+const RECORDS: usize = 20;
+const VALUE: &str = "a value that takes part of a disk block, and is read after the power loss";
+
+/// Returns how many of the acknowledged records a single node has after a power loss.
+fn surviving_records(seed: u64, settings: &[&str]) -> usize {
+    let disk = SimulatedDisk::seeded(seed);
+    let mut node = Node::on_disk(&disk, settings).started();
+    node.create_topic("t", &[]);
+    for offset in 0..RECORDS {
+        assert_eq!(node.produce("t", VALUE), Ok(offset as i64));
+    }
+    node.kill();
+    disk.restart(Crash::Power);
+
+    node.start();
+    until("a new record is acknowledged", || {
+        node.produce("t", "new").is_ok()
+    });
+    stored_records(&node)
+}
+
+fn stored_records(node: &Node) -> usize {
+    let request = klamm_harness::in_process::requests::fetch("t", 0);
+    let response = node.ask(&request, 12);
+    let records = response.responses[0].partitions[0].records.as_ref();
+    let bytes = records.and_then(|records| records.as_bytes());
+    let windows = bytes.unwrap_or_default().windows(VALUE.len());
+    windows.filter(|bytes| *bytes == VALUE.as_bytes()).count()
+}
+
+#[test]
+fn a_single_node_keeps_its_acknowledged_records() {
+    for seed in 0..3 {
+        assert_eq!(surviving_records(seed, &["log.dirs=/a"]), RECORDS);
+    }
+}
+
+#[test]
+fn without_durable_writes_a_power_loss_takes_acknowledged_records() {
+    let settings = ["log.dirs=/a", "klamm.durable.writes.enable=false"];
+    assert!((0..10).any(|seed| surviving_records(seed, &settings) < RECORDS));
+}
+
+#[test]
+fn a_leader_whose_follower_is_offline_keeps_its_records_and_offsets() {
+    let settings = [
+        "offsets.topic.num.partitions=1",
+        "offsets.topic.replication.factor=2",
+    ];
+    let mut cluster = Cluster::started_with(&[Role::Both, Role::Broker], &settings);
+    until("both brokers are alive", || cluster.alive(1) == [1, 2]);
+    assert_eq!(cluster.create_topic(1, "t", 2), ErrorCode::NONE);
+    until("the group has a coordinator", || {
+        coordinator(&cluster, 1) > 0
+    });
+    cluster.stop(2);
+
+    until("the offset is committed", || {
+        commit(&cluster, 1, 7) == ErrorCode::NONE
+    });
+    for _ in 0..RECORDS {
+        until("a record is acknowledged", || {
+            cluster.node(1).produce("t", VALUE).is_ok()
+        });
+    }
+    cluster.kill(1);
+    cluster.node(1).disk().restart(Crash::Power);
+
+    cluster.start_all(&[1, 2]);
+    until("the offset is read", || {
+        equal(committed(&cluster, coordinator(&cluster, 1).max(1)), Ok(7))
+    });
+    until("all records are read", || {
+        (1..=2).any(|id| stored_records(cluster.node(id)) == RECORDS)
+    });
+}
