@@ -63,6 +63,13 @@ impl AppendInfo {
     }
 }
 
+/// The end of the records that a sole in-sync replica has appended, and commits after its sync.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SyncingEnd {
+    end_offset: i64,
+    leader_epoch: i32,
+}
+
 /// Waits for flushes and commits of the leader's appends.
 #[derive(Clone, Copy)]
 pub(crate) struct AckWaiter<'a> {
@@ -96,6 +103,27 @@ impl AckWaiter<'_> {
         timeout_at(deadline, settling)
             .await
             .unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
+    }
+
+    /// Returns the log end if only this leader's own sync keeps it from being committed.
+    pub(crate) fn syncing_end(self) -> Option<SyncingEnd> {
+        let partition = self.partition;
+        let leadership = partition.leadership();
+        let settings = partition.settings();
+        let end_offset = partition.log().log_end_offset();
+        let is_syncing = leadership.syncs_before_commit(&settings)
+            && leadership.check_isr(&settings).is_ok()
+            && partition.high_watermark() < end_offset;
+        is_syncing.then_some(SyncingEnd {
+            end_offset,
+            leader_epoch: leadership.leader_epoch,
+        })
+    }
+
+    /// Waits until these records are committed or cannot be, but not beyond the deadline.
+    pub(crate) async fn synced(self, end: SyncingEnd, deadline: Instant) {
+        let committed = self.committed_up_to(end.end_offset, end.leader_epoch);
+        let _ = timeout_at(deadline, committed).await;
     }
 
     /// Waits until an append is committed, without a deadline.
