@@ -1,15 +1,16 @@
 //! Building batches: record by record, straight into the buffer that becomes the batch.
 
+mod rewriter;
+
 use std::borrow::Cow;
 
 use crate::record::Headers;
-use crate::varint::{varint_size, varlong_size, write_varint, write_varlong};
+use crate::varint::{VARINT_BYTES_MAX, varint_size, varlong_size, write_varint, write_varlong};
 use crate::{
     AcceptedBatch, BatchHeader, Codec, Compression, Header, NO_TIMESTAMP, Record, TimestampType,
 };
 
-/// The longest length prefix of a record.
-const VARINT_BYTES_MAX: usize = 5;
+pub use rewriter::{BatchRewriter, RewriteError};
 
 /// A record to be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -160,29 +161,31 @@ impl BatchBuilder {
         self.push(record.offset, &Fields::from(record));
     }
 
-    /// Appends a record of another batch at the next offset.
-    pub(crate) fn renumber(&mut self, record: &Record<'_>) {
-        self.push(self.header.next_offset(), &Fields::from(record));
+    fn push(&mut self, offset: i64, fields: &Fields<'_>) {
+        let offset_delta = self.count_record(offset, fields.timestamp);
+        fields.write(&mut self.buffer, offset_delta, self.header.base_timestamp);
     }
 
-    fn push(&mut self, offset: i64, fields: &Fields<'_>) {
+    /// Updates the header for a record that is written next. Returns the record's offset delta.
+    #[inline]
+    fn count_record(&mut self, offset: i64, timestamp: i64) -> i32 {
         if self.is_empty() {
             self.header.max_timestamp = NO_TIMESTAMP;
-            self.header.base_timestamp = self.base_timestamp(fields);
+            self.header.base_timestamp = self.base_timestamp(timestamp);
         }
 
         debug_assert!(offset >= self.header.next_offset(), "offsets ascend");
         let offset_delta = (offset - self.header.base_offset) as i32;
-        fields.write(&mut self.buffer, offset_delta, self.header.base_timestamp);
-        self.header.max_timestamp = self.header.max_timestamp.max(fields.timestamp);
+        self.header.max_timestamp = self.header.max_timestamp.max(timestamp);
         self.header.last_offset_delta = offset_delta;
         self.header.count += 1;
+        offset_delta
     }
 
-    /// Returns the timestamp that deltas are relative to if `fields` is the next record.
-    fn base_timestamp(&self, fields: &Fields<'_>) -> i64 {
+    /// Returns the timestamp that deltas are relative to if the next record has this `timestamp`.
+    fn base_timestamp(&self, timestamp: i64) -> i64 {
         if self.is_empty() && !self.header.attributes.has_delete_horizon() {
-            fields.timestamp
+            timestamp
         } else {
             self.header.base_timestamp
         }
@@ -208,7 +211,7 @@ impl BatchBuilder {
         let fields = Fields::from(record);
         let body = fields.size(
             self.header.last_offset_delta + 1,
-            self.base_timestamp(&fields),
+            self.base_timestamp(fields.timestamp),
         );
         self.buffer.len() + varint_size(body as i32) + body
     }
@@ -225,10 +228,6 @@ impl BatchBuilder {
             self.header.last_offset_delta = 0;
         } else {
             self.compress();
-        }
-
-        if let Some(last_offset) = self.last_offset {
-            self.header.last_offset_delta = (last_offset - self.header.base_offset) as i32;
         }
         self.seal()
     }
@@ -251,8 +250,11 @@ impl BatchBuilder {
         self.seal()
     }
 
-    /// Fills in the fields that follow from the others: the length, the CRC and an append time.
+    /// Fills in the fields that follow from the others: the last offset, the length, the CRC and an append time.
     fn seal(mut self) -> AcceptedBatch<'static> {
+        if let Some(last_offset) = self.last_offset {
+            self.header.last_offset_delta = (last_offset - self.header.base_offset) as i32;
+        }
         self.header.max_timestamp = self.append_time.unwrap_or(self.header.max_timestamp);
         self.header.length = (self.buffer.len() - BatchHeader::LOG_OVERHEAD) as i32;
         self.header.crc = self.header.compute_crc(&self.buffer[BatchHeader::SIZE..]);

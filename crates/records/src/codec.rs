@@ -1,6 +1,6 @@
 //! The codecs of batch bodies, in Kafka's framings, both ways.
 //!
-//! Compression takes a whole body. Decompression is incremental ([`Inflater`]): each step appends at most one
+//! Compression takes a whole body, or a large one in pieces ([`Deflater`]). Decompression is incremental ([`Inflater`]): each step appends at most one
 //! block of the codec to a buffer, so a body's claimed size is never trusted. Contexts that are costly to
 //! create (gzip, zstd) are kept for the thread's next batch.
 
@@ -66,6 +66,55 @@ impl From<Compression> for Codec {
         Self::new(compression)
     }
 }
+
+/// Compresses a body piece by piece. The result is one frame, because some clients read only the first.
+pub(crate) enum Deflater {
+    Gzip(gzip::Deflate),
+    Snappy,
+    Lz4 { level: i32 },
+    Zstd(zstd::Deflate),
+}
+
+impl Deflater {
+    /// Begins a frame in `out`. `None` if the codec does not compress.
+    pub(crate) fn begin(codec: Codec, out: &mut Vec<u8>) -> Option<Self> {
+        let level = codec.level;
+        Some(match codec.compression {
+            Compression::None => return None,
+            Compression::Gzip => Self::Gzip(gzip::Deflate::new(level)),
+            Compression::Snappy => {
+                snappy::begin(out);
+                Self::Snappy
+            }
+            Compression::Lz4 => {
+                lz4::begin(out);
+                Self::Lz4 { level }
+            }
+            Compression::Zstd => Self::Zstd(zstd::Deflate::new(level)),
+        })
+    }
+
+    pub(crate) fn write(&mut self, input: &[u8], out: &mut Vec<u8>) {
+        match self {
+            Self::Gzip(deflate) => deflate.write(input, out),
+            Self::Snappy => snappy::write(input, out),
+            Self::Lz4 { level } => lz4::write(input, *level, out),
+            Self::Zstd(deflate) => deflate.write(input, out),
+        }
+    }
+
+    pub(crate) fn end(self, out: &mut Vec<u8>) {
+        match self {
+            Self::Gzip(deflate) => deflate.end(out),
+            Self::Snappy => {}
+            Self::Lz4 { .. } => lz4::end(out),
+            Self::Zstd(deflate) => deflate.end(out),
+        }
+    }
+}
+
+/// The space that gzip and zstd get for each step of a [`Deflater`].
+const DEFLATE_STEP_BYTES: usize = 64 * 1024;
 
 /// Why compressed bytes cannot be read: the codec's name and its error.
 pub(crate) type InflateError = String;

@@ -138,6 +138,15 @@ impl<'a> Stream<'a> {
         Ok(())
     }
 
+    /// Reads the next [`PIECE_BYTES`] of a field that has `left` bytes more, or all of them if they are fewer.
+    pub(crate) fn piece(&mut self, left: &mut usize) -> Result<&[u8], RecordError> {
+        let size = PIECE_BYTES.min(*left);
+        self.require(size)?;
+        self.consume(size);
+        *left -= size;
+        Ok(&self.buffer[self.position - size..self.position])
+    }
+
     /// Reads a short field that takes at most `len_max` bytes; none if it does not fit.
     pub(crate) fn field<T>(
         &mut self,

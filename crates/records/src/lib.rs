@@ -8,7 +8,7 @@
 //! - Every length and count is checked against the bytes that are there before anything is allocated or
 //!   skipped. Bytes from outside lead to an error, never to a panic.
 //! - Decompression is incremental: memory follows the largest record, not the size of what a batch inflates
-//!   to.
+//!   to. Summaries and a [`BatchRewriter`] do not even hold a large record.
 //! - The CRC covers the header from the attributes on and the body, so the base offset and the leader epoch
 //!   are stamped into an accepted batch without a new CRC.
 
@@ -32,7 +32,7 @@ mod varint;
 pub use accepted::AcceptedBatch;
 pub use attributes::{Attributes, Compression, TimestampType};
 pub use batch::{Batch, Batches, batches};
-pub use builder::{BatchBuilder, NewRecord};
+pub use builder::{BatchBuilder, BatchRewriter, NewRecord, RewriteError};
 pub use codec::Codec;
 pub use control::{ControlError, ControlType, EndTxnMarker};
 pub use header::{BatchError, BatchHeader, increment_sequence};
@@ -44,7 +44,7 @@ pub use produce::{
     validate_produce,
 };
 pub use record::{Header, Headers, Record, RecordError, RecordIter};
-pub use stream::{Records, Summary};
+pub use stream::{Bounded, Records, Summary};
 pub use value_decoder::ValueDecoder;
 
 /// Producer id of a batch whose producer is neither idempotent nor transactional.

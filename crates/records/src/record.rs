@@ -187,7 +187,7 @@ impl<'a> Headers<'a> {
     }
 
     #[inline]
-    fn parse(cursor: &mut Cursor<'a>) -> Result<Self, &'static str> {
+    pub(crate) fn parse(cursor: &mut Cursor<'a>) -> Result<Self, &'static str> {
         let count = cursor
             .varint()
             .ok_or("its header count is truncated or invalid")?;

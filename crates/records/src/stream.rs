@@ -1,14 +1,18 @@
 //! Records of a batch of any codec, decompressed piece by piece.
 
+mod large;
+
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::mem;
 
 use crate::inflated::{DecompressLimits, PIECE_BYTES, Stream};
 use crate::legacy::{AnyBatch, LegacyBatch, WrappedSet};
-use crate::record::{Origin, Prelude};
-use crate::varint::Cursor;
+use crate::record::Origin;
+use crate::varint::{Cursor, VARINT_BYTES_MAX};
 use crate::{Batch, BatchHeader, Compression, Record, RecordError, RecordIter};
+
+pub(crate) use large::LargeRecord;
 
 impl<'a> Batch<'a> {
     /// Returns the records, each borrowed until the next is read. Memory follows the largest
@@ -104,16 +108,85 @@ impl<'a> Records<'a> {
         }
         Ok(self.next_record()?.as_ref().map(Summary::of))
     }
+
+    /// Does what [`Records::next_summary`] does, and passes the record's offset and its key to `see_key`. A long key
+    /// comes in several pieces, and equal keys are always cut alike. An empty key has no piece.
+    pub fn next_summary_with_key(
+        &mut self,
+        mut see_key: impl FnMut(i64, &[u8]),
+    ) -> Result<Option<Summary>, RecordError> {
+        if let Some(large) = self.next_large()? {
+            return large.skim(see_key).map(Some);
+        }
+
+        let Some(record) = self.next_record()? else {
+            return Ok(None);
+        };
+        for piece in record.key.unwrap_or_default().chunks(PIECE_BYTES) {
+            see_key(record.offset, piece);
+        }
+        Ok(Some(Summary::of(&record)))
+    }
+
+    /// Does what [`Records::next_record`] does, but abridges a compressed record of more than `bytes_max` bytes.
+    pub fn next_within(&mut self, bytes_max: usize) -> Result<Option<Bounded<'_>>, RecordError> {
+        let is_large = match &mut self.source {
+            RecordSource::Compressed(scan) => scan.is_next_larger(bytes_max)?,
+            _ => false,
+        };
+        if !is_large {
+            return Ok(self.next_record()?.map(Bounded::Whole));
+        }
+
+        let abridged = self.next_in_pieces()?.map(LargeRecord::abridge);
+        Ok(abridged.transpose()?.map(Bounded::Abridged))
+    }
+
+    /// Begins the next record if it is compressed and too large to be read in one piece.
+    #[inline]
+    pub(crate) fn next_large(&mut self) -> Result<Option<LargeRecord<'_, 'a>>, RecordError> {
+        let is_large = match &mut self.source {
+            RecordSource::Compressed(scan) => scan.is_next_larger(PIECE_BYTES)?,
+            _ => false,
+        };
+        if is_large {
+            self.next_in_pieces()
+        } else {
+            Ok(None)
+        }
+    }
+
+    fn next_in_pieces(&mut self) -> Result<Option<LargeRecord<'_, 'a>>, RecordError> {
+        let RecordSource::Compressed(scan) = &mut self.source else {
+            return Ok(None);
+        };
+        let Some(size) = scan.begin()? else {
+            return Ok(None);
+        };
+        LargeRecord::begin(scan, size).map(Some)
+    }
 }
 
-/// The fields of a record that validation and a search by time need.
+/// A record that was read within a bound on memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bounded<'a> {
+    /// The record as it is stored.
+    Whole(Record<'a>),
+    /// The record without its value. Its key and its headers are also left out if they exceed 64 KiB.
+    Abridged(Record<'a>),
+}
+
+/// The fields of a record that validation, compaction and a search by time need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summary {
     /// The record's offset.
     pub offset: i64,
     /// Its timestamp in milliseconds.
     pub timestamp: i64,
-    pub(crate) has_key: bool,
+    /// Whether it has a key, which may be empty.
+    pub has_key: bool,
+    /// Whether it has a value, which may be empty.
+    pub has_value: bool,
 }
 
 impl Summary {
@@ -123,6 +196,7 @@ impl Summary {
             offset: record.offset,
             timestamp: record.timestamp,
             has_key: record.key.is_some(),
+            has_value: record.value.is_some(),
         }
     }
 }
@@ -141,6 +215,8 @@ pub(crate) struct Scan<'a> {
     origin: Origin,
     count: i32,
     index: i32,
+    /// The key and the headers of the last abridged record.
+    abridged: Vec<u8>,
 }
 
 impl<'a> Scan<'a> {
@@ -156,6 +232,7 @@ impl<'a> Scan<'a> {
             origin: Origin::of(header),
             count: header.count,
             index: 0,
+            abridged: Vec::new(),
         })
     }
 
@@ -199,7 +276,7 @@ impl<'a> Scan<'a> {
             return Ok(None);
         };
         if size > PIECE_BYTES && self.stream.available().len() < size {
-            return self.skim(size).map(Some);
+            return LargeRecord::begin(self, size)?.skim(|_, _| {}).map(Some);
         }
 
         self.stream.require(size)?;
@@ -210,6 +287,17 @@ impl<'a> Scan<'a> {
             .map_err(|what| self.structure(what))?;
         self.end(size)?;
         Ok(Some(summary))
+    }
+
+    /// Returns whether a next record has more than `bytes` bytes. It consumes nothing.
+    #[inline]
+    fn is_next_larger(&mut self, bytes: usize) -> Result<bool, RecordError> {
+        if self.index == self.count {
+            return Ok(false);
+        }
+        self.stream.require_or_end(VARINT_BYTES_MAX)?;
+        let length = Cursor::new(self.stream.available()).varint();
+        Ok(length.is_some_and(|length| usize::try_from(length).is_ok_and(|size| size > bytes)))
     }
 
     /// Reads a record's length, unless all records were read.
@@ -246,62 +334,6 @@ impl<'a> Scan<'a> {
         }
         self.stream.consume(size);
         Ok(())
-    }
-
-    /// Checks a large record field by field, without holding it in memory.
-    fn skim(&mut self, size: usize) -> Result<Summary, RecordError> {
-        let mut left = size;
-        let prelude = self.skim_field(&mut left, Prelude::parse)?;
-        let has_key = self.skim_bytes(&mut left)?;
-        self.skim_bytes(&mut left)?;
-
-        let headers = self.skim_field(&mut left, |cursor| cursor.varint())?;
-        if headers < 0 {
-            return Err(self.structure("its header count is negative"));
-        }
-        for _ in 0..headers {
-            if !self.skim_bytes(&mut left)? {
-                return Err(self.structure("a header extends past the end of the record"));
-            }
-            self.skim_bytes(&mut left)?;
-        }
-
-        if left != 0 {
-            return Err(self.structure("it has trailing bytes"));
-        }
-        self.end(0)?;
-        Ok(Summary {
-            offset: self
-                .origin
-                .base_offset
-                .wrapping_add(i64::from(prelude.offset_delta)),
-            timestamp: self.origin.timestamp(prelude.timestamp_delta),
-            has_key,
-        })
-    }
-
-    fn skim_field<T>(
-        &mut self,
-        left: &mut usize,
-        read: impl FnOnce(&mut Cursor<'_>) -> Option<T>,
-    ) -> Result<T, RecordError> {
-        let field = self.stream.field(*left, read)?;
-        let field =
-            field.ok_or_else(|| self.structure("a field extends past the end of the record"))?;
-        *left -= field.size;
-        Ok(field.value)
-    }
-
-    /// Skips nullable bytes. Returns whether they are not null.
-    fn skim_bytes(&mut self, left: &mut usize) -> Result<bool, RecordError> {
-        let Ok(size) = usize::try_from(self.skim_field(left, |cursor| cursor.varint())?) else {
-            return Ok(false);
-        };
-        *left = left
-            .checked_sub(size)
-            .ok_or_else(|| self.structure("a field extends past the end of the record"))?;
-        self.stream.skip(size)?;
-        Ok(true)
     }
 
     fn structure(&self, what: &'static str) -> RecordError {

@@ -1,5 +1,8 @@
 //! Zigzag varints, as records use them for every length and delta, and a cursor that reads them.
 
+/// The longest varint of 32 bits, such as the length prefix of a record.
+pub(crate) const VARINT_BYTES_MAX: usize = 5;
+
 /// Reads fields off the front of a byte slice. `None` means that the bytes end early or a varint is too long.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cursor<'a> {

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use flate2::{Compress, Decompress, FlushCompress, FlushDecompress, Status};
 
-use super::{InflateError, step_bytes};
+use super::{DEFLATE_STEP_BYTES, InflateError, step_bytes};
 
 const WINDOW_BITS: u8 = 15;
 const MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -19,13 +19,7 @@ thread_local! {
 pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
     let mut context = match IDLE_COMPRESS.take() {
         Some((idle_level, context)) if idle_level == level => context,
-        _ => Compress::new_gzip(
-            u32::try_from(level).map_or_else(
-                |_| Default::default(),
-                |level| flate2::Compression::new(level.max(LEVEL_MIN)),
-            ),
-            WINDOW_BITS,
-        ),
+        _ => new_compressor(level),
     };
     context.reset();
 
@@ -38,6 +32,40 @@ pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
         }
     }
     IDLE_COMPRESS.set(Some((level, context)));
+}
+
+fn new_compressor(level: i32) -> Compress {
+    let level = u32::try_from(level).map_or_else(
+        |_| Default::default(),
+        |level| flate2::Compression::new(level.max(LEVEL_MIN)),
+    );
+    Compress::new_gzip(level, WINDOW_BITS)
+}
+
+pub(crate) struct Deflate(Compress);
+
+impl Deflate {
+    pub(super) fn new(level: i32) -> Self {
+        Self(new_compressor(level))
+    }
+
+    pub(super) fn write(&mut self, mut input: &[u8], out: &mut Vec<u8>) {
+        while !input.is_empty() {
+            let before = self.0.total_in();
+            self.step(input, out, FlushCompress::None);
+            input = &input[(self.0.total_in() - before) as usize..];
+        }
+    }
+
+    pub(super) fn end(mut self, out: &mut Vec<u8>) {
+        while self.step(&[], out, FlushCompress::Finish) != Status::StreamEnd {}
+    }
+
+    fn step(&mut self, input: &[u8], out: &mut Vec<u8>, flush: FlushCompress) -> Status {
+        out.reserve(DEFLATE_STEP_BYTES);
+        let status = self.0.compress_vec(input, out, flush);
+        status.expect("the encoder accepts all input")
+    }
 }
 
 pub(crate) struct Inflate<'a> {

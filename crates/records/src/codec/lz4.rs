@@ -36,11 +36,23 @@ thread_local! {
 const FAST_LEVEL: i32 = 9;
 
 pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
+    begin(out);
+    write(input, level, out);
+    end(out);
+}
+
+pub(super) fn begin(out: &mut Vec<u8>) {
     out.extend_from_slice(&HEADER);
+}
+
+pub(super) fn write(input: &[u8], level: i32, out: &mut Vec<u8>) {
     let mut high = (level != FAST_LEVEL).then(|| high::Encoder::new(level));
     for block in input.chunks(BLOCK_BYTES) {
         compress_block(block, high.as_mut(), out);
     }
+}
+
+pub(super) fn end(out: &mut Vec<u8>) {
     // A length of 0 ends the frame.
     out.extend_from_slice(&[0; 4]);
 }

@@ -18,8 +18,16 @@ thread_local! {
 }
 
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
+    begin(out);
+    write(input, out);
+}
+
+pub(super) fn begin(out: &mut Vec<u8>) {
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 1]);
+}
+
+pub(super) fn write(input: &[u8], out: &mut Vec<u8>) {
     for block in input.chunks(BLOCK_BYTES) {
         let length_at = out.len();
         let start = length_at + 4;

@@ -6,10 +6,13 @@ use zstd::zstd_safe::{
     CCtx, CParameter, DCtx, InBuffer, OutBuffer, compress_bound, get_error_name,
 };
 
-use super::{InflateError, step_bytes};
+use super::{DEFLATE_STEP_BYTES, InflateError, step_bytes};
 
 /// A context that grew beyond this, for a frame with a large window, is not kept.
 const IDLE_CONTEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The highest level of a stream, whose size is unknown. Above it the encoder takes up to 800 MiB.
+const STREAM_LEVEL_MAX: i32 = 12;
 
 thread_local! {
     static IDLE_DECOMPRESS: RefCell<Option<DCtx<'static>>> = const { RefCell::new(None) };
@@ -32,6 +35,43 @@ pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
     if context.sizeof() <= IDLE_CONTEXT_BYTES_MAX {
         IDLE_COMPRESS.set(Some(context));
     }
+}
+
+pub(crate) struct Deflate(CCtx<'static>);
+
+impl Deflate {
+    pub(super) fn new(level: i32) -> Self {
+        let mut context = CCtx::create();
+        context
+            .set_parameter(CParameter::CompressionLevel(level.min(STREAM_LEVEL_MAX)))
+            .expect("the level is in range");
+        Self(context)
+    }
+
+    pub(super) fn write(&mut self, input: &[u8], out: &mut Vec<u8>) {
+        let mut input = InBuffer::around(input);
+        while input.pos() < input.src.len() {
+            self.0
+                .compress_stream(&mut spare(out), &mut input)
+                .expect("the encoder accepts all input");
+        }
+    }
+
+    pub(super) fn end(mut self, out: &mut Vec<u8>) {
+        loop {
+            let unwritten = self.0.end_stream(&mut spare(out));
+            if unwritten.expect("the encoder accepts all input") == 0 {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns free space at the end of `out`.
+fn spare(out: &mut Vec<u8>) -> OutBuffer<'_, Vec<u8>> {
+    out.reserve(DEFLATE_STEP_BYTES);
+    let end = out.len();
+    OutBuffer::around_pos(out, end)
 }
 
 pub(crate) struct Inflate<'a> {

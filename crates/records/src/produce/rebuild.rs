@@ -3,11 +3,15 @@
 use super::{ProduceError, ProduceRules, RecordChecks, check_records, check_size};
 use crate::stream::{Scan, compression};
 use crate::{
-    AcceptedBatch, Batch, BatchBuilder, BatchHeader, Codec, Compression, RecordIter, TimestampType,
+    AcceptedBatch, Batch, BatchBuilder, BatchHeader, BatchRewriter, Codec, Compression,
+    DecompressLimits, RecordError, RecordIter, RewriteError, TimestampType,
 };
 
+/// The largest body that is held in memory while it gets another codec.
+const HELD_BYTES_MAX: usize = 32 << 20;
+
 /// Returns the records under another codec. They are decompressed once, checked, and compressed
-/// from the same memory.
+/// from the same memory. A very large body is instead streamed twice, to check it and to copy it.
 pub(super) fn recompress(
     batch: &Batch<'_>,
     target: Codec,
@@ -18,8 +22,28 @@ pub(super) fn recompress(
         return encode(batch, batch.body(), &checks, target, rules);
     }
 
+    match recompress_in_memory(batch, target, rules) {
+        Err(ProduceError::Records(RecordError::BatchTooLarge { max }))
+            if max < rules.limits.batch_bytes_max =>
+        {
+            check_records(batch, rules)?;
+            rewrite(batch, target, rules)
+        }
+        rebuilt => rebuilt,
+    }
+}
+
+fn recompress_in_memory(
+    batch: &Batch<'_>,
+    target: Codec,
+    rules: &ProduceRules,
+) -> Result<AcceptedBatch<'static>, ProduceError> {
+    let limits = DecompressLimits {
+        batch_bytes_max: rules.limits.batch_bytes_max.min(HELD_BYTES_MAX),
+        ..rules.limits
+    };
     let mut checks = RecordChecks::new(batch.header(), rules);
-    let mut scan = Scan::keeping(batch, rules.limits).map_err(ProduceError::Records)?;
+    let mut scan = Scan::keeping(batch, limits).map_err(ProduceError::Records)?;
     while let Some(summary) = scan.next_summary().map_err(ProduceError::Records)? {
         checks.see(&summary);
         check_growth(BatchHeader::SIZE + scan.kept().len(), target, rules)?;
@@ -51,19 +75,22 @@ fn has_usual_base(header: &BatchHeader, body: &[u8]) -> bool {
         && first.is_some_and(|record| record.timestamp == header.base_timestamp)
 }
 
-/// Writes the records one by one, at offsets without gaps.
+/// Writes records that were checked one by one, at offsets without gaps.
 pub(super) fn rewrite(
     batch: &Batch<'_>,
     target: Codec,
     rules: &ProduceRules,
 ) -> Result<AcceptedBatch<'static>, ProduceError> {
-    let mut builder = builder(batch.header(), target, rules);
+    let max = rules.max_message_bytes;
+    let refusal = |error| match error {
+        RewriteError::Records(error) => ProduceError::Records(error),
+        RewriteError::TooLarge { size } => ProduceError::TooLarge { size, max },
+    };
+
+    let mut rewriter = BatchRewriter::new(builder(batch.header(), target, rules), max);
     let mut records = batch.records(rules.limits).map_err(ProduceError::Records)?;
-    while let Some(record) = records.next_record().map_err(ProduceError::Records)? {
-        builder.renumber(&record);
-        check_growth(builder.size(), target, rules)?;
-    }
-    let rebuilt = builder.finish();
+    while rewriter.renumber_next(&mut records).map_err(refusal)? {}
+    let rebuilt = rewriter.finish();
     check_size(rebuilt.header(), rules)?;
     Ok(rebuilt)
 }
