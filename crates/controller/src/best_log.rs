@@ -4,8 +4,8 @@
 //! its committed offset. `Controller::may_lead` with `is_active` set asks only whether the replica's broker is
 //! registered and its directory online.
 
-use klamm_metadata::partition::Partition;
-use klamm_metadata::{MetadataRecord, TopicIdPartition};
+use klamm_metadata::partition::{Partition, effective_min_isr};
+use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
 use klamm_protocol::messages::BrokerHeartbeatRequest;
 use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
 
@@ -162,10 +162,13 @@ impl Controller {
     /// makes an empty log in place of a lost one only if that disk is no longer among its directories.
     fn is_given_up(&self, id: TopicIdPartition, partition: &Partition, broker_id: i32) -> bool {
         let is_empty = |log: &KlammLog| log.end_offset == 0;
+        let commits_on_several = |topic: &Topic| {
+            effective_min_isr(self.min_insync_replicas(topic), partition.replicas.len()) > 1
+        };
         let topic = self.image.topics.by_id(id.topic_id);
         self.reported_log(id, broker_id).is_some_and(is_empty)
             && !self.may_lead(partition, broker_id, /* is_active */ true)
-            && topic.is_some_and(|topic| self.effective_min_isr(topic) > 1)
+            && topic.is_some_and(|topic| commits_on_several(topic))
     }
 
     /// Whether the broker runs Apache Kafka, or a release that does not report this log.

@@ -468,15 +468,12 @@ impl Controller {
             .then_some(MetadataRecord::PartitionChange(kept))
     }
 
-    /// Returns the topic's `min.insync.replicas`, limited to its replication factor.
-    pub(crate) fn effective_min_isr(&self, topic: &Topic) -> usize {
+    /// Returns the topic's `min.insync.replicas`, from which each partition derives its effective minimum ISR.
+    pub(crate) fn min_insync_replicas(&self, topic: &Topic) -> i32 {
         let min_isr = self.topic_setting(&topic.name, MIN_INSYNC_REPLICAS, |name, text| {
             self.rules.number(name, text)
         });
-        let min_isr = min_isr.map_or(1, |count| count.max(1) as usize);
-        topic
-            .partition(0)
-            .map_or(min_isr, |partition| partition.replicas.len().min(min_isr))
+        min_isr.map_or(1, |count| count as i32)
     }
 
     /// Whether a leader may be elected that is not in sync.

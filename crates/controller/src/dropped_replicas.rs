@@ -5,19 +5,20 @@
 //! even if a crash has since removed it from the ISR and the eligible leader replicas.
 
 use klamm_metadata::isr_history::DroppedReplica;
-use klamm_metadata::partition::Partition;
+use klamm_metadata::partition::{Partition, effective_min_isr};
 
 /// Returns the dropped replicas after a change of the partition `before` to these `replicas` and
 /// this `isr`. `drops_others` says whether the partition continues without those outside the ISR.
 pub(crate) fn after_change(
     before: &Partition,
-    min_isr: usize,
+    min_insync_replicas: i32,
     replicas: &[i32],
     isr: &[i32],
     drops_others: bool,
 ) -> Box<[DroppedReplica]> {
     // The history does not reflect this yet if another kind of controller made the last change, or
     // if `min.insync.replicas` has been lowered since.
+    let min_isr = effective_min_isr(min_insync_replicas, before.replicas.len());
     let could_commit = before.has_leader() && before.isr.len() >= min_isr;
 
     let dropped = |broker_id: i32| {

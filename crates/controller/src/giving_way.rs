@@ -4,7 +4,7 @@
 //! Invariant: giving way never takes the last in-sync replica of a partition, so it never leaves one without
 //! a leader and never causes an unclean election.
 
-use klamm_metadata::partition::Partition;
+use klamm_metadata::partition::{Partition, effective_min_isr};
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_partition_request::PartitionData;
@@ -69,11 +69,12 @@ impl Controller {
             let Some(topic) = self.image.topics.by_id(of_topic[0].topic_id) else {
                 continue;
             };
-            let min_isr = self.effective_min_isr(topic);
+            let min_insync_replicas = self.min_insync_replicas(topic);
             let is_spared = |id: &&TopicIdPartition| {
-                topic
-                    .partition(id.partition)
-                    .is_some_and(|partition| self.successors(partition, broker_id) >= min_isr)
+                topic.partition(id.partition).is_some_and(|partition| {
+                    let min_isr = effective_min_isr(min_insync_replicas, partition.replicas.len());
+                    self.successors(partition, broker_id) >= min_isr
+                })
             };
             spared.extend(of_topic.iter().filter(is_spared));
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use klamm_metadata::isr_history::IsrHistory;
 use klamm_metadata::partition::{
     LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_STATE_CHANGE, Partition,
+    effective_min_isr,
 };
 use klamm_metadata::{MetadataVersion, TopicIdPartition};
 use klamm_protocol::Uuid;
@@ -33,8 +34,8 @@ pub(crate) struct ChangeRules<'a> {
     pub(crate) version: MetadataVersion,
     /// Whether eligible leader replicas are kept (KIP-966).
     pub(crate) elr_enabled: bool,
-    /// In-sync replicas below which those that leave become eligible leader replicas.
-    pub(crate) min_isr: usize,
+    /// The topic's `min.insync.replicas`.
+    pub(crate) min_insync_replicas: i32,
     /// Whether a broker may lead this partition now.
     pub(crate) is_acceptable_leader: &'a dyn Fn(i32) -> bool,
     /// The directory of a replica that is new to a broker.
@@ -192,6 +193,12 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
+    /// Returns the effective minimum ISR after the change. A reassignment that completes or is
+    /// cancelled can lower it, and the leader then commits with fewer replicas at once.
+    fn min_isr(&self) -> usize {
+        effective_min_isr(self.rules.min_insync_replicas, self.replicas.len())
+    }
+
     /// Updates the ELR. The high watermark stands still while the ISR is below `min_isr`, so a
     /// replica that leaves it then has every committed record. A broker that is no longer a replica
     /// is not eligible, because its log is deleted.
@@ -199,7 +206,7 @@ impl<'a> PartitionChange<'a> {
         if !self.rules.elr_enabled {
             return;
         }
-        if self.isr.len() >= self.rules.min_isr {
+        if self.isr.len() >= self.min_isr() {
             self.elr.clear();
             return;
         }
@@ -427,18 +434,17 @@ impl<'a> PartitionChange<'a> {
 
     /// Returns the history that belongs to the otherwise finished record.
     fn history(&self, record: &PartitionChangeRecord, guess: Option<UncleanLeader>) -> IsrHistory {
-        let min_isr = self.rules.min_isr;
         let isr = record.isr.as_deref().unwrap_or(&self.partition.isr);
         let has_leader = match record.leader {
             NO_LEADER_CHANGE => self.partition.has_leader(),
             leader => leader != NO_LEADER,
         };
 
-        let can_commit = has_leader && isr.len() >= min_isr;
+        let can_commit = has_leader && isr.len() >= self.min_isr();
         let drops_others = can_commit || guess.is_some_and(|guess| guess.is_forced);
         let mut dropped = dropped_replicas::after_change(
             self.partition,
-            min_isr,
+            self.rules.min_insync_replicas,
             &self.replicas,
             isr,
             drops_others,
@@ -577,14 +583,14 @@ mod tests {
     fn change(
         partition: &Partition,
         live: &[i32],
-        min_isr: usize,
+        min_isr: i32,
         edit: impl FnOnce(&mut PartitionChange<'_>),
     ) -> Outcome {
         let is_acceptable_leader = |id| live.contains(&id);
         let rules = ChangeRules {
             version: MetadataVersion::LATEST,
             elr_enabled: min_isr > 0,
-            min_isr,
+            min_insync_replicas: min_isr,
             is_acceptable_leader: &is_acceptable_leader,
             default_directory: &|_| Uuid([9; 16]),
             logs: &UnreportedLogs,

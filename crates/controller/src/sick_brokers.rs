@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use klamm_metadata::broker_modes::{MAINTENANCE, brokers_in};
-use klamm_metadata::partition::{NO_LEADER, Partition};
+use klamm_metadata::partition::{NO_LEADER, Partition, effective_min_isr};
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
 use klamm_protocol::extensions::{ReportHealthRequest, ReportHealthResponse};
 use klamm_protocol::messages::PartitionChangeRecord;
@@ -303,14 +303,15 @@ impl Controller {
         let healthier = self
             .others(partition, broker_id)
             .filter(|other| self.is_healthier(partition, *other, broker_id));
-        healthier.count() >= self.others_wanted(self.effective_min_isr(topic), partition, broker_id)
+        healthier.count()
+            >= self.others_wanted(self.min_insync_replicas(topic), partition, broker_id)
     }
 
     /// Whether some partition of the broker has too few other in-sync replicas for which `counts`
     /// holds.
     fn is_needed(&self, broker_id: i32, counts: impl Fn(&Partition, i32) -> bool) -> bool {
         self.image.topics.iter().any(|topic| {
-            let min_isr = self.effective_min_isr(topic);
+            let min_insync_replicas = self.min_insync_replicas(topic);
             let mut hosted = topic
                 .partitions()
                 .filter(|(_, partition)| partition.replicas.contains(&broker_id));
@@ -318,18 +319,22 @@ impl Controller {
                 let counted = self
                     .others(partition, broker_id)
                     .filter(|other| counts(partition, *other));
-                counted.count() < self.others_wanted(min_isr, partition, broker_id)
+                counted.count() < self.others_wanted(min_insync_replicas, partition, broker_id)
             })
         })
     }
 
     /// Returns how many other replicas have to be in sync before this one is dispensable.
-    fn others_wanted(&self, min_isr: usize, partition: &Partition, broker_id: i32) -> usize {
+    fn others_wanted(
+        &self,
+        min_insync_replicas: i32,
+        partition: &Partition,
+        broker_id: i32,
+    ) -> usize {
+        let min_isr = effective_min_isr(min_insync_replicas, partition.replicas.len());
         match self.replica_health(partition, broker_id) {
-            Health::Failed => min_isr.max(1),
-            _ => min_isr
-                .max(SPARE_COPIES.min(partition.replicas.len() - 1))
-                .max(1),
+            Health::Failed => min_isr,
+            _ => min_isr.max(SPARE_COPIES.min(partition.replicas.len() - 1)),
         }
     }
 

@@ -313,7 +313,7 @@ impl Controller {
         decide(&ChangeRules {
             version: self.image.metadata_version(),
             elr_enabled: self.image.features.eligible_leader_replicas_enabled(),
-            min_isr: self.effective_min_isr(topic),
+            min_insync_replicas: self.min_insync_replicas(topic),
             is_acceptable_leader,
             default_directory: &|id| self.default_directory(id),
             logs: self,

@@ -10,15 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use klamm_metadata::partition::Partition;
-use klamm_protocol::messages::assign_replicas_to_dirs_request::{
-    DirectoryData, PartitionData, TopicData,
-};
+use klamm_protocol::messages::BrokerRegistrationRequest;
 use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
-use klamm_protocol::messages::{AssignReplicasToDirsRequest, BrokerRegistrationRequest};
 
 use crate::cluster::{Cluster, config, directory, registration};
 use crate::log_reports::{
-    awaited, elr_feature, foreign_change, min_isr, report_dropped, with_brokers,
+    assign_directory, awaited, elr_feature, foreign_change, min_isr, report_dropped, with_brokers,
 };
 use crate::random::Dice;
 use crate::several_brokers::{propose, reassign};
@@ -255,20 +252,7 @@ impl Model {
         if partition.isr.contains(&id) || partition.last_known_elr.contains(&id) {
             return;
         }
-        let topic = TopicData {
-            topic_id: self.cluster.topic("t").id,
-            partitions: vec![PartitionData { partition_index: 0 }],
-        };
-        let request = AssignReplicasToDirsRequest {
-            broker_id: id,
-            broker_epoch: self.cluster.epoch(id).unwrap(),
-            directories: vec![DirectoryData {
-                id: directory(self.brokers[&id].disk),
-                topics: vec![topic],
-            }],
-        };
-        self.cluster
-            .decide(|controller, _| controller.assign_replicas_to_dirs(&request));
+        assign_directory(&mut self.cluster, id, self.brokers[&id].disk);
     }
 
     /// Lets the controller learn who is running, which takes one session.

@@ -3,10 +3,13 @@
 use klamm_metadata::MetadataRecord;
 use klamm_metadata::partition::NO_LEADER;
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
 use klamm_protocol::messages::{
-    BrokerRegistrationRequest, ConfigRecord, ElectLeadersRequest, FeatureLevelRecord,
-    PartitionChangeRecord, UnregisterBrokerRequest,
+    AssignReplicasToDirsRequest, BrokerRegistrationRequest, ConfigRecord, ElectLeadersRequest,
+    FeatureLevelRecord, PartitionChangeRecord, UnregisterBrokerRequest,
 };
 
 use crate::cluster::{Cluster, directory, registration};
@@ -56,6 +59,23 @@ fn restart_on(cluster: &mut Cluster, id: i32, disk: i32) {
         ..registration(id, 1000 + cluster.next_offset as u128)
     };
     cluster.register(&request).unwrap();
+}
+
+/// The broker reports that its replica is on this disk.
+pub(crate) fn assign_directory(cluster: &mut Cluster, id: i32, disk: i32) {
+    let topic = TopicData {
+        topic_id: cluster.topic("t").id,
+        partitions: vec![PartitionData { partition_index: 0 }],
+    };
+    let request = AssignReplicasToDirsRequest {
+        broker_id: id,
+        broker_epoch: cluster.epoch(id).unwrap(),
+        directories: vec![DirectoryData {
+            id: directory(disk),
+            topics: vec![topic],
+        }],
+    };
+    cluster.decide(|controller, _| controller.assign_replicas_to_dirs(&request));
 }
 
 fn fence(cluster: &mut Cluster, id: i32) {
@@ -459,4 +479,69 @@ fn a_replica_that_has_caught_up_since_its_report_leads_when_a_move_leaves_it_alo
     reassign(&mut cluster, Some(&[2]));
     assert_eq!(*cluster.partition("t", 0).replicas, [2]);
     assert_eq!(leader(&cluster), 2);
+}
+
+/// A change of the replication factor can leave a topic's partitions with different numbers of replicas.
+#[test]
+fn each_partition_has_its_own_minimum_isr() {
+    let mut cluster = with_brokers(&[1, 2, 3]);
+    cluster.create_assigned("t", &[&[1, 2, 3], &[1, 2, 3]]);
+    cluster.commit(&[min_isr("2"), elr_feature(true)]);
+    assert_eq!(reassign(&mut cluster, Some(&[3])), ErrorCode::NONE);
+    assert_eq!(*cluster.partition("t", 0).replicas, [3]);
+
+    // Broker 1 cannot commit alone, so broker 2 keeps all committed records.
+    fence(&mut cluster, 3);
+    fence(&mut cluster, 2);
+    let partition = cluster.partition("t", 1);
+    assert_eq!(*partition.elr, [2]);
+    assert!(partition.history.dropped_replica(2).is_none());
+
+    restart(&mut cluster, &[1]);
+    cluster.heartbeat(1, |_| {});
+    assert_eq!(cluster.partition("t", 1).leader, NO_LEADER);
+    cluster.start_broker(2);
+    assert_eq!(cluster.partition("t", 1).leader, 2);
+}
+
+/// Tries every short order of the events around a broker's start on a new disk, with kills in between.
+#[test]
+fn an_only_replica_on_a_new_disk_is_elected_after_any_order_of_restarts() {
+    const NEW_DISK: i32 = 9;
+    const EVENT_COUNT: usize = 3;
+    let heartbeat: fn(&mut Cluster) = |cluster| {
+        cluster.heartbeat(1, |request| {
+            request.klamm_reports_logs = true;
+            request.klamm_reports_isr_logs = true;
+        });
+    };
+    let assign: fn(&mut Cluster) = |cluster| assign_directory(cluster, 1, NEW_DISK);
+    let events: [fn(&mut Cluster); 5] = [
+        heartbeat,
+        assign,
+        |cluster| restart_on(cluster, 1, NEW_DISK),
+        |cluster| fence(cluster, 1),
+        Cluster::fail_over,
+    ];
+
+    for has_elr in [true, false] {
+        for order in 0..events.len().pow(EVENT_COUNT as u32) {
+            let mut cluster = with_brokers(&[1]);
+            cluster.create_assigned("t", &[&[1]]);
+            cluster.commit(&[elr_feature(has_elr)]);
+            fence(&mut cluster, 1);
+            restart_on(&mut cluster, 1, NEW_DISK);
+
+            // The digits of `order` select the events.
+            let mut digits = order;
+            for _ in 0..EVENT_COUNT {
+                events[digits % events.len()](&mut cluster);
+                digits /= events.len();
+            }
+            for event in [heartbeat, assign, heartbeat] {
+                event(&mut cluster);
+            }
+            assert_eq!(leader(&cluster), 1, "order {order}, ELR {has_elr}");
+        }
+    }
 }
