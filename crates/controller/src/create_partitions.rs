@@ -15,6 +15,9 @@ use crate::refusal::{Refusal, error_fields};
 use crate::repeated::first_of_each;
 use crate::state::{Controller, Decision, Step};
 
+/// The limit of most file systems. A new topic cannot reach it, since one request creates too few partitions.
+const FILE_NAME_BYTES_MAX: usize = 255;
+
 impl Controller {
     /// Adds partitions to topics.
     pub fn create_partitions(
@@ -74,6 +77,15 @@ impl Controller {
             let message = format!(
                 "topic '{}' already has {present} partitions; the requested count of {} must be higher",
                 topic.name, wanted.count
+            );
+            return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
+        }
+        let directory_name = format!("{}-{}", topic.name, wanted.count - 1);
+        if directory_name.len() > FILE_NAME_BYTES_MAX {
+            let message = format!(
+                "the directory name of partition {} would be longer than {FILE_NAME_BYTES_MAX} bytes; use fewer \
+                 partitions or a shorter topic name",
+                wanted.count - 1
             );
             return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
         }

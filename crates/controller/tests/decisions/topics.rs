@@ -219,6 +219,31 @@ fn old_levels_get_old_records() {
 }
 
 #[test]
+fn a_topic_gets_no_partition_whose_directory_name_is_too_long() {
+    let name = "t".repeat(249);
+    let mut cluster = Cluster::with_brokers(&[1]);
+    cluster.create(vec![topic(&name, 1, 1)]);
+    // The first count passes this check, and is then too many for one request.
+    for (count, code) in [
+        (100_000, ErrorCode::POLICY_VIOLATION),
+        (100_001, ErrorCode::INVALID_PARTITIONS),
+    ] {
+        let wanted = CreatePartitionsTopic {
+            name: name.clone().into(),
+            count,
+            assignments: None,
+        };
+        let request = CreatePartitionsRequest {
+            topics: vec![wanted],
+            ..Default::default()
+        };
+        let response = cluster
+            .decide(|controller, step| controller.create_partitions(step, &request, &mut |_| true));
+        assert_eq!(response.results[0].error_code, code);
+    }
+}
+
+#[test]
 fn topics_grow() {
     use ErrorCode as E;
     let mut cluster = Cluster::with_brokers(&[1, 2]);
