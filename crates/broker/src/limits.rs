@@ -336,7 +336,7 @@ pub(crate) const SHARE_COORDINATOR_ATTEMPTS_MAX: usize = 9;
 pub(crate) const SHARE_COORDINATOR_RETRY_MS_MIN: u64 = 20;
 
 /// How often a record is written to a dead-letter topic: long enough for a failover.
-/// Then it is dropped with a warning, unless its group is lossless.
+/// Then the failure is reported, and further attempts are made only while the group has members.
 pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: usize = 30;
 
 /// The wait before it is written again.

@@ -134,6 +134,12 @@ impl PartitionState {
         }
     }
 
+    /// Returns whether records that no member holds take so many locks that no new record is delivered.
+    pub fn is_held_up(&self) -> bool {
+        let counts = self.counts();
+        self.is_full && counts.ready > 0 && counts.waiting + counts.unwritten > counts.running
+    }
+
     /// Returns the first offset that a member could get; the end offset if there is none.
     pub fn first_ready_offset(&self) -> i64 {
         let mut offset = self.start_offset;

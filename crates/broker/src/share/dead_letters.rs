@@ -1,8 +1,7 @@
 //! Records that a share group has given up go to its dead-letter topic (KIP-1191).
 //!
-//! The topic must exist and allow it, and its name has to begin as the broker's settings say. A record that
-//! cannot be written there is dropped with a warning, so that it does not block later records for ever.
-//! A group with `klamm.share.dead.letters.lossless` keeps the record instead, and tries again until it is written.
+//! The topic must exist and allow it, and its name has to begin as the broker's settings say. A record whose
+//! letter cannot be written stays unfinished, and is tried again for as long as the group has a dead-letter topic.
 //!
 //! A letter that the topic refuses for its own size or content holds no other back, and takes no other with it.
 //!
@@ -20,7 +19,7 @@ use klamm_replica::share::DeadLetter;
 use super::SharedPartitions;
 use super::letters::Letters;
 use super::originals::{Originals, OriginalsError};
-use super::settings::ShareSettings;
+use super::settings::{LetterContent, ShareSettings};
 use super::shared_partition::{Phase, SharedPartition};
 use crate::environment::{ExecutorStopped, Help, TaskThread};
 use crate::limits::{
@@ -122,7 +121,7 @@ impl SharedPartition {
 
         loop {
             for range in std::mem::take(&mut due) {
-                let takes_letters = self.write_or_drop(shares, range, &mut due).await;
+                let takes_letters = self.write_once(shares, range, &mut due).await;
                 if !takes_letters && is_left() {
                     return;
                 }
@@ -142,7 +141,7 @@ impl SharedPartition {
 
     /// Makes one attempt, and adds the records that have to be tried again to `kept`. Returns false if the topic takes
     /// no letters at all.
-    async fn write_or_drop(
+    async fn write_once(
         self: &Arc<Self>,
         shares: &Arc<SharedPartitions>,
         range: DeadLetter,
@@ -154,6 +153,13 @@ impl SharedPartition {
             &shares.node().image(),
             &shares.node().config(),
         );
+        if let Ok(settings) = &settings
+            && !settings.records.has_dead_letter_topic
+        {
+            self.finish_without_letters(shares, &range);
+            return true;
+        }
+
         let mut attempt = Attempt {
             rest: range,
             unwritten: Vec::new(),
@@ -168,19 +174,11 @@ impl SharedPartition {
             attempt.unwritten.push(FailedWrite { range, error });
         }
 
-        // A group with invalid settings may be lossless, so its records are kept.
-        let is_dropped = settings.is_ok_and(|settings| !settings.keeps_dead_letters);
         // `dead_lettered` lets the group go on without a range. It gets the stretches between the records that are
         // kept.
         let mut done = range;
         for FailedWrite { range, error } in attempt.unwritten {
-            self.warn(shares, &range, &error, is_dropped);
-            if is_dropped {
-                let count = range.last_offset - range.first_offset + 1;
-                self.counts.letters_dropped.add(count as u64);
-                continue;
-            }
-
+            self.warn(shares, &range, &error);
             if done.first_offset < range.first_offset {
                 let last_offset = range.first_offset - 1;
                 self.dead_lettered(
@@ -202,39 +200,40 @@ impl SharedPartition {
         takes_letters
     }
 
-    /// Logs that letters are not written. Each drop is logged, but kept records fail again and again, so their warnings
-    /// are limited.
-    fn warn(
-        &self,
-        shares: &SharedPartitions,
-        letter: &DeadLetter,
-        error: &BuryError,
-        is_dropped: bool,
+    /// Finishes records that were given up before an operator removed the group's dead-letter topic setting.
+    fn finish_without_letters(
+        self: &Arc<Self>,
+        shares: &Arc<SharedPartitions>,
+        range: &DeadLetter,
     ) {
-        let now_ms = shares.node().environment().clock.monotonic_ms();
+        tracing::warn!(
+            "share group {} no longer has a dead-letter topic, so its failed offsets {} to {} of {} get no \
+             dead-letter records",
+            self.key().group_id,
+            range.first_offset,
+            range.last_offset,
+            self.partition.name(),
+        );
+        let count = range.last_offset - range.first_offset + 1;
+        self.counts.letters_dropped.add(count as u64);
+        self.dead_lettered(shares, range);
+    }
+
+    /// Logs that letters are not written. They fail again and again, so the warnings are limited.
+    fn warn(&self, shares: &SharedPartitions, range: &DeadLetter, error: &BuryError) {
+        let now_ms = shares.now_ms();
         let mut warned_ms = self.warned_ms.lock();
-        if !is_dropped
-            && warned_ms.is_some_and(|at_ms| now_ms - at_ms < DEAD_LETTER_WARNING_INTERVAL_MS)
-        {
+        if warned_ms.is_some_and(|at_ms| now_ms - at_ms < DEAD_LETTER_WARNING_INTERVAL_MS) {
             return;
         }
         *warned_ms = Some(now_ms);
 
-        let topic = self.partition.topic();
-        let index = self.partition.index();
-        let DeadLetter {
-            first_offset,
-            last_offset,
-            ..
-        } = letter;
-        let consequence = if is_dropped {
-            ""
-        } else {
-            "; the records are kept, and will be written once this is fixed"
-        };
         tracing::warn!(
-            "offsets {first_offset} to {last_offset} of {topic}-{index}, which share group {} has given up on, \
-             could not be written to its dead-letter topic: {error}{consequence}",
+            "offsets {} to {} of {}, which share group {} has given up on, could not be written to its dead-letter \
+             topic: {error}; the records are kept, and will be written once this is fixed",
+            range.first_offset,
+            range.last_offset,
+            self.partition.name(),
             self.key().group_id
         );
     }
@@ -252,13 +251,13 @@ impl SharedPartition {
             .ok_or(BuryError::NoName)?;
         let size_max = check_topic(shares, topic).await?;
         let destination = Destination { topic, size_max };
-        let is_lossless = settings.keeps_dead_letters;
+        let content = settings.letter_content;
 
         while attempt.rest.first_offset <= attempt.rest.last_offset {
-            let originals = self.read_for(shares, settings, &attempt.rest).await?;
+            let originals = self.read_for(shares, content, &attempt.rest).await?;
             let read_end = originals.last_offset + 1;
-            if let Some(letters) = self.letters(&attempt.rest, originals, is_lossless) {
-                self.write_read(shares, &destination, letters, is_lossless, attempt)
+            if let Some(letters) = self.letters(&attempt.rest, originals, content) {
+                self.write_read(shares, &destination, letters, content, attempt)
                     .await?;
             }
             attempt.rest.first_offset = read_end;
@@ -270,27 +269,21 @@ impl SharedPartition {
     async fn read_for(
         &self,
         shares: &SharedPartitions,
-        settings: &ShareSettings,
+        content: LetterContent,
         range: &DeadLetter,
     ) -> Result<Originals, BuryError> {
-        let none = Originals {
-            records: Vec::new(),
-            last_offset: range.last_offset,
-            are_deleted: false,
-            compression: Compression::None,
-        };
-        if !settings.keeps_dead_letters && !settings.copies_dead_letters {
-            return Ok(none);
+        if content == LetterContent::Origin {
+            return Ok(Originals {
+                records: Vec::new(),
+                last_offset: range.last_offset,
+                are_deleted: false,
+                compression: Compression::None,
+            });
         }
 
-        match self
-            .originals(shares, range.first_offset, range.last_offset)
+        self.originals(shares, range.first_offset, range.last_offset)
             .await
-        {
-            // As in Kafka, the letter of a record that cannot be read still says where it was.
-            Err(_) if !settings.keeps_dead_letters => Ok(none),
-            read => read.map_err(BuryError::Unreadable),
-        }
+            .map_err(BuryError::Unreadable)
     }
 
     /// Writes letters in their order. A batch that is refused is halved until the letter at fault stands alone.
@@ -299,7 +292,7 @@ impl SharedPartition {
         shares: &SharedPartitions,
         destination: &Destination<'_>,
         letters: Letters,
-        is_lossless: bool,
+        content: LetterContent,
         attempt: &mut Attempt,
     ) -> Result<(), BuryError> {
         // The next letters are on top.
@@ -314,7 +307,7 @@ impl SharedPartition {
 
             let (mut letters, batch) = encode(shares, letters, destination.size_max).await?;
             let last_offset = letters.last_offset();
-            match self.send(shares, destination, &batch).await {
+            match self.send_letters(shares, destination, &batch).await {
                 // Only a single letter is ever stripped.
                 Ok(()) if letters.is_stripped() => self.counts.letters_stripped.add(1),
                 Ok(()) => self.counts.letters_written.add(letters.count() as u64),
@@ -325,9 +318,9 @@ impl SharedPartition {
                     continue;
                 }
                 Err(error) => {
-                    // As in Kafka, a letter without its value still says where the record is. `strip` removes the
-                    // value, the next time the key, and then returns false.
-                    if !is_lossless && letters.strip() {
+                    // As in Kafka, a letter without its value still says where the record is. `strip` removes one
+                    // more part each time, and returns false once none is left.
+                    if content != LetterContent::WholeRecord && letters.strip() {
                         stack.push(letters);
                         continue;
                     }
@@ -344,7 +337,7 @@ impl SharedPartition {
         Ok(())
     }
 
-    async fn send(
+    async fn send_letters(
         &self,
         shares: &SharedPartitions,
         destination: &Destination<'_>,

@@ -1,12 +1,12 @@
 //! The dead letters of records, and their batches.
 //!
-//! A lossless group has `klamm.share.dead.letters.lossless`, and its letters carry the whole record. Other groups get a
-//! letter for each offset, without the record's own headers.
+//! A letter that copies its record has the record's headers first, and then those that say where the record is.
 
 use klamm_records::{BatchBuilder, Compression, Header, NewRecord};
 use klamm_replica::share::{DeadLetter, DeadLetterCause};
 
 use super::originals::{Original, OriginalHeader, Originals};
+use super::settings::LetterContent;
 use super::shared_partition::SharedPartition;
 
 /// Marks the letter of a record that retention had deleted before it could be copied.
@@ -16,10 +16,16 @@ const STRIPPED_HEADER: &str = "klamm-dlq-value-refused";
 
 /// Letters for one batch, in the order of their records' offsets. There is at least one.
 pub(super) struct Letters {
-    records: Vec<Original>,
-    /// The codec of their records. `None` unless the group is lossless: as in Kafka, its letters are never compressed.
-    compression: Option<Compression>,
+    letters: Vec<Letter>,
+    /// The codec of their records.
+    compression: Compression,
     is_stripped: bool,
+}
+
+struct Letter {
+    record: Original,
+    /// How many of the first headers are copied from the record.
+    copied_header_count: usize,
 }
 
 impl SharedPartition {
@@ -28,37 +34,38 @@ impl SharedPartition {
         &self,
         range: &DeadLetter,
         originals: Originals,
-        is_lossless: bool,
+        content: LetterContent,
     ) -> Option<Letters> {
         let mut read = originals.records.into_iter().peekable();
-        let mut records = Vec::new();
+        let mut letters = Vec::new();
         for offset in range.first_offset..=originals.last_offset {
             let original = read.next_if(|original| original.offset == offset);
             // A range also covers transaction markers and compacted offsets, which have no record to keep.
-            if is_lossless && original.is_none() && !originals.are_deleted {
+            if content != LetterContent::Origin && original.is_none() && !originals.are_deleted {
                 continue;
             }
 
             // The letter of a record that is deleted or was not read only says where the record was.
-            let mut letter = original.unwrap_or(Original {
+            let mut record = original.unwrap_or(Original {
                 offset,
                 key: None,
                 value: None,
                 headers: Vec::new(),
             });
-            if !is_lossless {
-                letter.headers.clear();
+            let copied_header_count = record.headers.len();
+            record.headers.extend(self.origin(range, offset));
+            if originals.are_deleted {
+                record.headers.push(header(DELETED_HEADER, "true"));
             }
-            letter.headers.extend(self.origin(range, offset));
-            if is_lossless && originals.are_deleted {
-                letter.headers.push(header(DELETED_HEADER, "true"));
-            }
-            records.push(letter);
+            letters.push(Letter {
+                record,
+                copied_header_count,
+            });
         }
 
-        (!records.is_empty()).then_some(Letters {
-            records,
-            compression: is_lossless.then_some(originals.compression),
+        (!letters.is_empty()).then_some(Letters {
+            letters,
+            compression: originals.compression,
             is_stripped: false,
         })
     }
@@ -81,12 +88,12 @@ impl SharedPartition {
 
 impl Letters {
     pub(super) fn count(&self) -> usize {
-        self.records.len()
+        self.letters.len()
     }
 
     /// Returns the offset of the last letter's record.
     pub(super) fn last_offset(&self) -> i64 {
-        self.records.last().map_or(-1, |last| last.offset)
+        self.letters.last().map_or(-1, |last| last.record.offset)
     }
 
     pub(super) fn is_stripped(&self) -> bool {
@@ -95,31 +102,29 @@ impl Letters {
 
     /// Returns about the size of their batch without compression.
     pub(super) fn plain_size(&self) -> usize {
-        self.records.iter().map(Original::size).sum()
+        self.letters.iter().map(|letter| letter.record.size()).sum()
     }
 
     /// Returns whether [`Self::batch`] is likely to compress, which takes too long for the control thread.
     pub(super) fn needs_compression(&self, size_max: usize) -> bool {
-        self.compression
-            .is_some_and(|codec| codec != Compression::None || self.plain_size() > size_max)
+        self.compression != Compression::None || self.plain_size() > size_max
     }
 
     /// Takes the later half away. There must be two letters or more.
     pub(super) fn split_off(&mut self) -> Self {
         Self {
-            records: self.records.split_off(self.records.len() / 2),
+            letters: self.letters.split_off(self.letters.len() / 2),
             ..*self
         }
     }
 
-    /// Leaves the values out, and the keys if there is no value. Returns false if there was nothing to leave out.
+    /// Leaves one more part of each record out. Returns false if there was nothing to leave out.
     pub(super) fn strip(&mut self) -> bool {
         let mut has_changed = false;
-        for record in &mut self.records {
-            // The key goes last, since a compacted topic needs it.
-            has_changed |= record.value.take().or_else(|| record.key.take()).is_some();
+        for letter in &mut self.letters {
+            has_changed |= letter.strip();
             if !self.is_stripped {
-                record.headers.push(header(STRIPPED_HEADER, "true"));
+                letter.record.headers.push(header(STRIPPED_HEADER, "true"));
             }
         }
         self.is_stripped = true;
@@ -128,12 +133,8 @@ impl Letters {
 
     /// Returns their batch. If their records' codec leaves it too large it tries gzip, which every client reads.
     pub(super) fn batch(&self, size_max: usize, now_ms: i64) -> Vec<u8> {
-        let batch = self.encode(self.compression.unwrap_or(Compression::None), now_ms);
-        if batch.len() <= size_max
-            || self
-                .compression
-                .is_none_or(|codec| codec == Compression::Gzip)
-        {
+        let batch = self.encode(self.compression, now_ms);
+        if batch.len() <= size_max || self.compression == Compression::Gzip {
             return batch;
         }
         self.encode(Compression::Gzip, now_ms)
@@ -141,7 +142,7 @@ impl Letters {
 
     fn encode(&self, compression: Compression, now_ms: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(0).codec(compression);
-        for record in &self.records {
+        for Letter { record, .. } in &self.letters {
             let headers = record.headers.iter().map(|header| Header {
                 key: &header.key,
                 value: header.value.as_deref(),
@@ -154,6 +155,19 @@ impl Letters {
             });
         }
         builder.build()
+    }
+}
+
+impl Letter {
+    /// Removes the value, or else the record's own headers, or else the key, which a compacted topic needs.
+    /// Returns false if none of them is left.
+    fn strip(&mut self) -> bool {
+        if self.record.value.take().is_some() {
+            return true;
+        }
+        let copied_header_count = std::mem::take(&mut self.copied_header_count);
+        self.record.headers.drain(..copied_header_count);
+        copied_header_count > 0 || self.record.key.take().is_some()
     }
 }
 

@@ -21,10 +21,18 @@ pub(crate) struct ShareSettings {
     pub(super) offset_reset: OffsetReset,
     /// `errors.deadletterqueue.topic.name`.
     pub(super) dead_letter_topic: Option<String>,
-    /// `errors.deadletterqueue.copy.record.enable`.
-    pub(super) copies_dead_letters: bool,
-    /// `klamm.share.dead.letters.lossless`.
-    pub(super) keeps_dead_letters: bool,
+    pub(super) letter_content: LetterContent,
+}
+
+/// How much of its record a dead letter carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LetterContent {
+    /// It only says where the record is.
+    Origin,
+    /// `errors.deadletterqueue.copy.record.enable`: the key, value and headers, as far as the topic takes them.
+    Record,
+    /// `klamm.share.dead.letters.lossless`: all of them. The letter waits until the topic takes it.
+    WholeRecord,
 }
 
 impl ShareSettings {
@@ -76,7 +84,6 @@ impl ShareSettings {
             renew_acknowledge_enable: own.share_renew_acknowledge_enable,
             // A lossless group without a topic keeps its dead letters until it gets one.
             has_dead_letter_topic: dead_letter_topic.is_some() || own.keeps_dead_letters,
-            keeps_dead_letters: own.keeps_dead_letters,
             // Without a first wait there is no back-off. A first wait above the maximum raises the maximum.
             backoff: (own.share_retry_backoff_ms > 0).then_some(Backoff {
                 first_ms: own.share_retry_backoff_ms,
@@ -95,8 +102,11 @@ impl ShareSettings {
             },
             offset_reset: own.share_auto_offset_reset,
             dead_letter_topic,
-            copies_dead_letters: own.copies_dead_letters,
-            keeps_dead_letters: own.keeps_dead_letters,
+            letter_content: match (own.keeps_dead_letters, own.copies_dead_letters) {
+                (true, _) => LetterContent::WholeRecord,
+                (false, true) => LetterContent::Record,
+                (false, false) => LetterContent::Origin,
+            },
         })
     }
 }

@@ -12,7 +12,7 @@ use crate::Error;
 use crate::definitions::Settings;
 use crate::lag::GroupLag;
 use crate::schedules::Inbox;
-use crate::shares::{self, Counts, PartitionState, States};
+use crate::shares::{self, Counts, States};
 
 const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const LOSSLESS: &str = "klamm.share.dead.letters.lossless";
@@ -51,7 +51,7 @@ pub(super) async fn examine(patient: &Patient<'_>, lags: &mut [GroupLag], report
             if let Some(state) = states.get(&position.partition) {
                 position.offset = Some(state.first_ready_offset());
                 // More members would not help a partition that is held up, so it must not also be reported for its lag.
-                let ready = if is_held_up(state) {
+                let ready = if state.is_held_up() {
                     0
                 } else {
                     state.counts().ready
@@ -137,12 +137,6 @@ async fn settings(admin: &Admin, resource: ConfigResource) -> Result<Settings, E
         .collect())
 }
 
-/// Returns whether records that no member holds take so many locks that no new record is delivered.
-fn is_held_up(state: &PartitionState) -> bool {
-    let counts = state.counts();
-    state.is_full && counts.ready > 0 && counts.waiting + counts.unwritten > counts.running
-}
-
 pub(super) fn judge_letters(id: &str, states: &States) -> Option<Finding> {
     // A letter without a problem is on its way.
     let failing = states
@@ -153,7 +147,7 @@ pub(super) fn judge_letters(id: &str, states: &States) -> Option<Finding> {
     let problem = failing.first()?.dead_letter_problem.as_deref()?;
     let counts: Counts = failing.iter().map(|state| state.counts()).sum();
 
-    let (severity, consequence) = if failing.iter().any(|state| is_held_up(state)) {
+    let (severity, consequence) = if failing.iter().any(|state| state.is_held_up()) {
         (
             Critical,
             "The records that are waiting to be dead-lettered hold all available record locks, so no new records are \
@@ -181,7 +175,7 @@ pub(super) fn judge_letters(id: &str, states: &States) -> Option<Finding> {
 pub(super) fn judge_pause(id: &str, states: &States) -> Option<Finding> {
     let paused = states
         .iter()
-        .filter(|(_, state)| is_held_up(state) && state.dead_letter_problem.is_none());
+        .filter(|(_, state)| state.is_held_up() && state.dead_letter_problem.is_none());
     let (partitions, paused): (Vec<_>, Vec<_>) = paused.unzip();
     let counts: Counts = paused.iter().map(|state| state.counts()).sum();
     if counts.waiting == 0 {
@@ -254,11 +248,7 @@ pub(super) fn judge_letter_topic(id: &str, settings: &LetterSettings<'_>) -> Opt
         ),
     };
 
-    let why = if is_lossless {
-        "Records that cannot be processed remain unacknowledged."
-    } else {
-        "Records that cannot be processed are dropped."
-    };
+    let why = "Records that cannot be processed remain unacknowledged.";
     let finding = Finding::new(
         Warning,
         "dead-letter-topic",
@@ -287,7 +277,7 @@ fn group_option(id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shares::{Range, Standing};
+    use crate::shares::{PartitionState, Range, Standing};
 
     fn settings(text: &str) -> Settings {
         let pairs = text

@@ -152,8 +152,13 @@ fn problems_of(states: &States) -> Vec<String> {
     let mut problems = Vec::new();
     for (partition, state) in states {
         if let Some(problem) = &state.dead_letter_problem {
+            let consequence = if state.is_held_up() {
+                ", so it delivers no new jobs"
+            } else {
+                ""
+            };
             problems.push(format!(
-                "dead-letter records for {partition} cannot be written: {problem}"
+                "dead-letter records for {partition} cannot be written{consequence}: {problem}"
             ));
         }
         let deleted = state.log_start_offset - state.start_offset;

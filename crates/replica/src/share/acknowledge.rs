@@ -115,7 +115,7 @@ impl SharePartition {
     /// must not get it.
     ///
     /// librdkafka acknowledges no answer without a record, so the markers' locks would expire again and again. Kafka
-    /// delivers them nevertheless, and so do groups without Klamm's settings.
+    /// delivers them nevertheless, and so do groups without back-off or a dead-letter topic.
     pub fn pass_markers(
         &mut self,
         acquired: &[AcquiredRecords],
@@ -128,9 +128,7 @@ impl SharePartition {
                 range.first_offset <= batch.last_offset && batch.base_offset <= range.last_offset
             })
         };
-        // Klamm's settings are back-off and lossless dead letters.
-        let has_klamm_settings = self.counts_unfinished();
-        if !has_klamm_settings
+        if !self.counts_unfinished()
             || !batches
                 .iter()
                 .filter(is_acquired)

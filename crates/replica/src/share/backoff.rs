@@ -172,7 +172,7 @@ impl SharePartition {
 
     /// Returns whether the limit counts unfinished records, and not the span of their offsets as in Kafka.
     pub(super) fn counts_unfinished(&self) -> bool {
-        self.settings.backoff.is_some() || self.settings.keeps_dead_letters
+        self.settings.backoff.is_some() || self.settings.has_dead_letter_topic
     }
 
     /// Returns how many records that were never delivered may be acquired; it is not positive if none may.

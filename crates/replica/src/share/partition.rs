@@ -37,10 +37,8 @@ pub struct ShareRecordSettings {
     pub max_record_locks: i64,
     /// `share.renew.acknowledge.enable`: whether members may prolong their locks.
     pub renew_acknowledge_enable: bool,
-    /// Whether records that are given up go to a dead-letter topic.
+    /// Whether records that are given up go to a dead-letter topic. They stay in flight until it takes them.
     pub has_dead_letter_topic: bool,
-    /// `klamm.share.dead.letters.lossless`: such a record stays in flight until that topic takes it.
-    pub keeps_dead_letters: bool,
     /// `None` if released records are delivered again at once, as in Kafka.
     pub backoff: Option<Backoff>,
 }

@@ -35,7 +35,7 @@ pub struct StateWrite {
 }
 
 /// Records that were given up and belong in the group's dead-letter topic. Once they are there, or
-/// cannot be brought there, they are reported with [`SharePartition::dead_lettered`].
+/// the group no longer has one, they are reported with [`SharePartition::dead_lettered`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeadLetter {
     /// The first offset.
@@ -123,7 +123,7 @@ impl SharePartition {
         }
     }
 
-    /// The records are in the dead-letter topic, or cannot be brought there.
+    /// The records are in the dead-letter topic, or the group no longer has one.
     pub fn dead_lettered(&mut self, letter: &DeadLetter) -> Option<StateWrite> {
         let mut changes = Changes::default();
         let mut count = 0;
@@ -179,7 +179,7 @@ impl SharePartition {
             leader_epoch: self.leader_epoch,
             start_offset: self.start_offset,
             delivery_complete_count: self.delivery_complete_count,
-            // With back-off or lossless dead letters, finished records get one state and delivery count, so that the
+            // With back-off or a dead-letter topic, finished records get one state and delivery count, so that the
             // share coordinator can merge them. Other batches stay as they are.
             batches: changes
                 .batches

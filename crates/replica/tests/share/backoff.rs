@@ -250,7 +250,6 @@ fn a_wait_can_be_ended() {
 fn a_dead_letter_that_is_kept_holds_no_other_record_back() {
     let mut partition = partition(ShareRecordSettings {
         has_dead_letter_topic: true,
-        keeps_dead_letters: true,
         ..SETTINGS
     });
     let log = log(0, 300, 1);

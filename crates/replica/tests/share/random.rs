@@ -67,7 +67,6 @@ impl World {
             delivery_count_limit: 2 + chance.below(5) as i16,
             max_record_locks: 5 + chance.below(50) as i64,
             has_dead_letter_topic: chance.below(2) == 0,
-            keeps_dead_letters: seed.is_multiple_of(3),
             backoff: (seed.is_multiple_of(2)).then_some(Backoff {
                 first_ms: 300,
                 max_ms: 2000,
@@ -178,8 +177,8 @@ impl World {
         let is_stored = is_calm || self.chance.below(4) > 0;
         if is_stored {
             self.stored.store(&write);
-            // With back-off or kept dead letters, accepted records are stored as archived.
-            let is_merged = self.settings.backoff.is_some() || self.settings.keeps_dead_letters;
+            // With back-off or a dead-letter topic, accepted records are stored as archived.
+            let is_merged = self.settings.backoff.is_some() || self.settings.has_dead_letter_topic;
             let is_finished = |state: RecordState| {
                 state == RecordState::Acknowledged || (is_merged && state.is_terminal())
             };

@@ -12,7 +12,6 @@ pub(crate) const SETTINGS: ShareRecordSettings = ShareRecordSettings {
     max_record_locks: 100,
     renew_acknowledge_enable: true,
     has_dead_letter_topic: false,
-    keeps_dead_letters: false,
     backoff: None,
 };
 
