@@ -12,6 +12,7 @@ pub(crate) mod machine;
 mod outbound;
 pub(crate) mod producer_id_takers;
 pub(crate) mod producer_ids;
+mod share_assignment;
 pub(crate) mod share_groups;
 pub(crate) mod share_state;
 pub(crate) mod transactions;

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use klamm_coordinator::assignor::Partitions;
 use klamm_coordinator::{
     RequestContext, Response, Shard, ShareStateBatch, ShareStateChange, ShareStateEnd,
-    ShareStateKey, ShareStateStart, Step,
+    ShareStateKey, ShareStateReply, ShareStateResult, ShareStateStart, StartingPartition, Step,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -31,8 +31,34 @@ pub(crate) struct Ranges {
 }
 
 impl Coordinators {
-    /// Initialises states and tells the group's coordinator. What could not be initialised is tried again
-    /// with a later heartbeat.
+    /// Initialises the states of partitions that are new to the group, and tells the group's coordinator. What
+    /// could not be initialised is tried again with a later heartbeat.
+    ///
+    /// A partition only seems new if a power loss has taken the group's latest records. It keeps its stored
+    /// state then, since `latest` would skip its backlog, and an epoch that was lost would fence every attempt.
+    pub(crate) async fn start_missing_share_states(self: &Arc<Self>, start: &ShareStateStart) {
+        let requests = start.partitions.iter().map(|partition| async move {
+            let key = key_of(start, partition);
+            let summary = self
+                .ask_share_coordinator(&key, ShareStateRequest::ReadSummary)
+                .await;
+            let stored = match summary {
+                Ok(ShareStateReply::Summary {
+                    state_epoch,
+                    start_offset,
+                    ..
+                }) if start_offset < 0 && state_epoch <= start.state_epoch => {
+                    let request = initialization(start, partition);
+                    self.ask_share_coordinator(&key, request).await
+                }
+                kept_or_failed => kept_or_failed,
+            };
+            (key, stored)
+        });
+        self.report_starts(&start.group_id, requests).await;
+    }
+
+    /// Initialises states, also those that exist, and tells the group's coordinator.
     pub(crate) async fn start_share_states(
         self: &Arc<Self>,
         start: &ShareStateStart,
@@ -49,27 +75,17 @@ impl Coordinators {
         ranges: &StartingRanges,
     ) -> StateErrors {
         let requests = start.partitions.iter().map(|partition| async move {
-            let key = ShareStateKey {
-                group_id: start.group_id.to_string(),
-                topic_id: partition.topic_id,
-                partition: partition.partition,
-            };
-            let state_epoch = start.state_epoch;
-            let start_offset = partition.start_offset;
-            let request = ShareStateRequest::Initialize {
-                state_epoch,
-                start_offset,
-            };
-
+            let key = key_of(start, partition);
+            let request = initialization(start, partition);
             let mut stored = self.ask_share_coordinator(&key, request).await;
             // An initialisation carries only the start offset, so the ranges take a write of their own.
             if let Some(ranges) = ranges.get(&(key.topic_id, key.partition))
                 && stored.is_ok()
             {
                 let change = ShareStateChange {
-                    state_epoch,
+                    state_epoch: start.state_epoch,
                     leader_epoch: self.leader_epoch_of(&key),
-                    start_offset,
+                    start_offset: partition.start_offset,
                     delivery_complete_count: ranges.finished_count,
                     batches: ranges.batches.clone(),
                 };
@@ -78,7 +94,15 @@ impl Coordinators {
             }
             (key, stored)
         });
+        self.report_starts(&start.group_id, requests).await
+    }
 
+    /// Runs the initialisations, and tells the group's coordinator which of them have succeeded.
+    async fn report_starts(
+        &self,
+        group_id: &str,
+        requests: impl Iterator<Item = impl Future<Output = (ShareStateKey, ShareStateResult)>>,
+    ) -> StateErrors {
         let mut errors = StateErrors::new();
         let mut done = Partitions::new();
         let mut failed = Partitions::new();
@@ -99,8 +123,8 @@ impl Coordinators {
 
         for (partitions, is_done) in [(done, true), (failed, false)] {
             if !partitions.is_empty() {
-                self.tell_group_coordinator(&start.group_id, |shard, context| {
-                    shard.share_state_started(context, &start.group_id, &partitions, is_done)
+                self.tell_group_coordinator(group_id, |shard, context| {
+                    shard.share_state_started(context, group_id, &partitions, is_done)
                 })
                 .await;
             }
@@ -176,5 +200,20 @@ impl Coordinators {
                 "share group {group_id}: the coordinator could not store the partition states: {error}"
             );
         }
+    }
+}
+
+fn key_of(start: &ShareStateStart, partition: &StartingPartition) -> ShareStateKey {
+    ShareStateKey {
+        group_id: start.group_id.to_string(),
+        topic_id: partition.topic_id,
+        partition: partition.partition,
+    }
+}
+
+fn initialization(start: &ShareStateStart, partition: &StartingPartition) -> ShareStateRequest {
+    ShareStateRequest::Initialize {
+        state_epoch: start.state_epoch,
+        start_offset: partition.start_offset,
     }
 }

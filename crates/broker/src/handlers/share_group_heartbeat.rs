@@ -55,7 +55,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let (response, start) = *beat;
             let _ = sender.send(response);
             if let Some(start) = start {
-                broker.coordinators().start_share_states(&start).await;
+                broker
+                    .coordinators()
+                    .start_missing_share_states(&start)
+                    .await;
             }
         }
     });

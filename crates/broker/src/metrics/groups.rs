@@ -169,7 +169,7 @@ impl GroupSamples {
         });
         let help = "Largest lag of a group in a partition of a topic.";
         self.write_topics(page, "klamm_group_max_lag_records", help, |samples| {
-            furthest_behind(samples)?.lag()
+            largest(samples, OffsetSample::lag)
         });
         let help = "A group's committed offset in the partition where its lag is largest.";
         self.write_topics(page, "klamm_group_max_lag_offset", help, |samples| {
@@ -262,6 +262,15 @@ pub(super) fn sum(
         .sum()
 }
 
+/// Returns the largest known lag. `None` if that is 0 and another is unknown, since the group may be behind.
+pub(super) fn largest(
+    samples: &[OffsetSample],
+    lag: fn(&OffsetSample) -> Option<i64>,
+) -> Option<i64> {
+    let largest = samples.iter().filter_map(lag).max()?;
+    (largest > 0 || samples.iter().all(|sample| lag(sample).is_some())).then_some(largest)
+}
+
 /// Returns the sample with the largest known lag.
 fn furthest_behind(samples: &[OffsetSample]) -> Option<&OffsetSample> {
     let known = samples.iter().filter(|sample| sample.end_offset.is_some());
@@ -331,6 +340,22 @@ mod tests {
             ]
         );
         assert_eq!(samples.omitted(), 0);
+    }
+
+    #[test]
+    fn the_largest_lag_is_0_only_if_every_lag_is_known() {
+        let mut samples = GroupSamples::default();
+        samples.add(&shard(&[("g", 0, 40), ("g", 1, 50)]));
+        for (ends, expected) in [
+            ([Some(40), Some(50)], Some(0)),
+            ([Some(40), None], None),
+            ([Some(45), None], Some(5)),
+        ] {
+            for (sample, end_offset) in samples.offsets.iter_mut().zip(ends) {
+                sample.end_offset = end_offset;
+            }
+            assert_eq!(largest(&samples.offsets, OffsetSample::lag), expected);
+        }
     }
 
     #[test]

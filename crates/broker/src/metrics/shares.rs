@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 
 use super::exposition::{Kind, Page, shortened};
-use super::groups::{OffsetSample, by_group_and_topic, sum};
+use super::groups::{OffsetSample, by_group_and_topic, largest, sum};
 use crate::coordinators::Coordinators;
 use crate::limits::METRICS_GROUP_OFFSETS_MAX;
 use crate::metrics::Metrics;
@@ -83,7 +83,7 @@ impl ShareSamples {
         let help =
             "Age of the oldest record of a topic that a share group has not finished processing.";
         self.write_topics(page, "klamm_share_topic_lag_seconds", help, |samples| {
-            let lag_ms = samples.iter().filter_map(|sample| sample.lag_ms).max()?;
+            let lag_ms = largest(samples, |sample| sample.lag_ms)?;
             Some(lag_ms as f64 / 1000.0)
         });
 
@@ -169,6 +169,12 @@ fn write_counts(page: &mut Page, metrics: &Metrics) {
     let mut family = page.family("klamm_share_deleted_records_total", Kind::Counter, help);
     for (group, counts) in &groups {
         family.sample(&[("group", shortened(group))], counts.deleted.get());
+    }
+
+    let help = "Partitions that a share group has started again because their state was lost.";
+    let mut family = page.family("klamm_share_lost_states_total", Kind::Counter, help);
+    for (group, counts) in &groups {
+        family.sample(&[("group", shortened(group))], counts.lost_states.get());
     }
 
     let help = "Dead-letter records of a share group, by outcome.";

@@ -23,9 +23,12 @@ pub(crate) struct Counts {
     pub(crate) expired_locks: Count,
     /// Records that left the log before they were finished.
     pub(crate) deleted: Count,
+    /// Partitions, not records, that were initialized again because their state was lost.
+    pub(crate) lost_states: Count,
     pub(crate) letters_written: Count,
     /// Letters that were written without the key and value that they should have had.
     pub(crate) letters_stripped: Count,
+    /// Letters that were still unwritten when the group stopped having a dead-letter topic.
     pub(crate) letters_dropped: Count,
 }
 

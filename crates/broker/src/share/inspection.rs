@@ -9,11 +9,15 @@ use klamm_coordinator::{ShareStateKey, ShareStateReply};
 use klamm_protocol::ErrorCode;
 use klamm_replica::share::{DescribedRange, SessionPartition, SharePartition};
 
+use super::lost_state::NO_STATE;
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition, of_coordinator, read_state};
 use super::{SharedPartitions, key};
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::internal_topics::SHARE_GROUP_STATE;
+
+/// Why the dead letters of a partition that is not loaded are unwritten.
+const NO_MEMBER: &str = "the next attempt is made when a member of the group fetches the partition";
 
 /// A group's records in one partition.
 pub(crate) struct Description {
@@ -23,7 +27,7 @@ pub(crate) struct Description {
     /// The high watermark.
     pub(crate) end_offset: i64,
     pub(crate) is_full: bool,
-    /// Why the last attempt to write a dead letter has failed, while one is unwritten.
+    /// Why a dead letter is unwritten, unless its first attempt is still running.
     pub(crate) dead_letter_problem: Option<String>,
     pub(crate) ranges: Vec<DescribedRange>,
 }
@@ -56,7 +60,14 @@ impl SharedPartitions {
         }
 
         let stored = self.read_stored(&key(group_id, at), leader_epoch).await?;
-        Ok(describe(stored.as_ref()))
+        // A partition stays loaded while its letters are being written, so these have failed.
+        let has_unwritten = stored
+            .as_ref()
+            .is_some_and(|machine| machine.dead_letters_due() > 0);
+        Ok(Description {
+            dead_letter_problem: has_unwritten.then(|| NO_MEMBER.to_owned()),
+            ..describe(stored.as_ref())
+        })
     }
 
     /// Ends the back-off of the records in a range, and returns how many did wait.
@@ -122,8 +133,7 @@ impl SharedPartitions {
             .ask_share_coordinator(key, request)
             .await
         {
-            // That is the coordinator's answer for a partition without a state.
-            Err(ErrorCode::INVALID_REQUEST) => return Ok(None),
+            Err(NO_STATE) => return Ok(None),
             reply => reply.map_err(of_coordinator)?,
         };
         let ShareStateReply::State {

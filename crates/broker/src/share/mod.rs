@@ -12,6 +12,7 @@ mod inspection;
 mod kept_waits;
 mod letters;
 mod log_batches;
+mod lost_state;
 mod originals;
 mod sessions;
 mod settings;

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::SharedPartitions;
 use super::counts::Counts;
+use super::lost_state::NO_STATE;
 use super::settings::ShareSettings;
 use super::timers::Alarm;
 use crate::coordinators::share_state::ShareStateRequest;
@@ -146,14 +147,7 @@ impl SharedPartition {
 
     /// Loads the state from the share coordinator.
     pub(super) async fn load(self: Arc<Self>, shares: Arc<SharedPartitions>) {
-        let request = ShareStateRequest::Read {
-            leader_epoch: self.leader_epoch,
-        };
-        let loaded = match shares
-            .coordinators()
-            .ask_share_coordinator(&self.key, request)
-            .await
-        {
+        let loaded = match self.read_or_restore(&shares).await {
             Ok(ShareStateReply::State {
                 state_epoch,
                 start_offset,
@@ -401,11 +395,7 @@ impl SharedPartition {
             .environment()
             .spawn(self.worker(&shares), move || async move {
                 let id = write.id;
-                let stored = shares
-                    .coordinators()
-                    .ask_share_coordinator(&shared.key, change_of(write))
-                    .await;
-                let outcome = stored.map(|_| ()).map_err(of_coordinator);
+                let outcome = shared.send(&shares, write).await;
 
                 let letters = shared.written(id, outcome.is_ok());
                 if let Err(error) = outcome
@@ -423,6 +413,27 @@ impl SharedPartition {
         receiver
     }
 
+    /// Sends a write to the share coordinator, and returns its outcome for the member.
+    async fn send(&self, shares: &SharedPartitions, write: StateWrite) -> Result<(), ErrorCode> {
+        let start_offset = write.start_offset;
+        let stored = shares
+            .coordinators()
+            .ask_share_coordinator(&self.key, change_of(write))
+            .await;
+
+        match stored {
+            Ok(_) => Ok(()),
+            // The machine still knows where the group was, which spares it most repeated records.
+            // It is then dropped as if it were fenced, and the next fetch loads the restored state.
+            Err(NO_STATE) => {
+                let restored = self.restore(shares, start_offset).await;
+                restored.map_err(of_coordinator)?;
+                Err(of_coordinator(ErrorCode::FENCED_STATE_EPOCH))
+            }
+            Err(error) => Err(of_coordinator(error)),
+        }
+    }
+
     /// Tells the machine the outcome of a write, and returns the records that now need dead letters.
     fn written(&self, id: u64, is_stored: bool) -> Vec<DeadLetter> {
         match &mut *self.phase.lock() {
@@ -435,7 +446,7 @@ impl SharedPartition {
         }
     }
 
-    /// The records are in the dead-letter topic, or cannot be brought there.
+    /// The records are in the dead-letter topic, or the group no longer has one.
     pub(super) fn dead_lettered(
         self: &Arc<Self>,
         shares: &Arc<SharedPartitions>,
