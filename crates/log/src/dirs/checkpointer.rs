@@ -56,6 +56,14 @@ impl Checkpointer {
             logs.iter()
                 .any(|log| log.dir().starts_with(directory.path()))
         }) {
+            for log in logs
+                .iter()
+                .filter(|log| log.dir().starts_with(directory.path()))
+            {
+                let prepared = log.retention().make_start_storable();
+                self.directories.on(directory, prepared)?;
+            }
+
             let mut checkpoints = directory.checkpoints();
             let starts = self.log_starts(directory, &checkpoints);
             let written = checkpoints.log_starts.write_if_changed(&*self.disk, starts);
@@ -85,6 +93,8 @@ impl Checkpointer {
             return Ok(start);
         };
 
+        let prepared = log.retention().make_start_storable();
+        self.directories.on(directory, prepared)?;
         if !name.is_some_and(|name| directory.checkpoints().hold_for(&name, log)) {
             self.directories
                 .on(directory, self.write_checkpoints(directory))?;
@@ -253,6 +263,8 @@ impl Checkpointer {
         &self,
         directory: &Arc<LogDirectory>,
     ) -> Result<(), StorageError> {
+        self.make_starts_storable(directory);
+
         let mut checkpoints = directory.checkpoints();
         let mut recovery_points = OffsetTable::default();
         self.catalog.visit_logs(directory, |name, log| {
@@ -267,6 +279,22 @@ impl Checkpointer {
         checkpoints.forget_deleted(&*self.disk)?;
         drop(checkpoints);
         self.write_compacted_to(directory)
+    }
+
+    /// Syncs the logs whose start has moved. One that cannot be synced keeps its earlier start in the checkpoint.
+    fn make_starts_storable(&self, directory: &Arc<LogDirectory>) {
+        let mut moved = Vec::new();
+        self.catalog.visit_logs(directory, |_, log| {
+            if log.retention().has_unstorable_start() {
+                moved.push(Arc::clone(log));
+            }
+        });
+
+        for log in moved {
+            if let Err(error) = log.retention().make_start_storable() {
+                self.suspects.note_error(&error);
+            }
+        }
     }
 
     /// Returns the log starts to write down. One leaves the file only once the segments below it are gone for good.
@@ -284,7 +312,11 @@ impl Checkpointer {
 
         for (name, log) in leaving {
             if self.disk.sync_dir(&log.dir()).is_err() {
-                starts.insert(&name.topic, name.partition, log.log_start_offset());
+                starts.insert(
+                    &name.topic,
+                    name.partition,
+                    log.retention().storable_start(),
+                );
             }
         }
 

@@ -18,11 +18,16 @@ impl LogDirs {
     /// on the next start.
     pub fn close(&self, broker_epoch: i64, threads: usize) -> Result<(), StorageError> {
         let futures = self.catalog.begin_closing();
+        // Saving the manifests syncs logs. A directory that fails then must fail the shutdown too.
+        let online = Vec::from_iter(self.directories.online());
         self.suspects.save_all_evidence();
 
         let mut result = Ok(());
-        for directory in self.directories.online() {
-            let closed = self.close_directory(directory, &futures, broker_epoch, threads);
+        for directory in online {
+            let closed = match directory.error() {
+                Some(error) => Err(error),
+                None => self.close_directory(directory, &futures, broker_epoch, threads),
+            };
             result = result.and(self.directories.on(directory, closed));
             directory.unlock();
         }

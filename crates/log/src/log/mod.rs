@@ -464,11 +464,11 @@ impl Log {
             .sum()
     }
 
-    /// The log start as its checkpoint needs it: `None` if the first segment's name says it. It never
-    /// does in a tiered log.
+    /// The storable log start as its checkpoint needs it: `None` if the first segment's name says it.
+    /// It never does in a tiered log.
     pub(crate) fn log_start_to_checkpoint(&self) -> Option<i64> {
         let base_offset = self.segments.load()[0].base_offset();
-        Some(self.log_start_offset())
+        Some(self.offsets.storable_start())
             .filter(|start| *start != base_offset || self.config.load().is_tiered)
     }
 

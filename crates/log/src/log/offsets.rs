@@ -14,6 +14,9 @@ const NONE_UNSTABLE: i64 = i64::MAX;
 #[derive(Debug)]
 pub(super) struct LogOffsets {
     start: AtomicI64,
+    /// The highest start that may be stored. It is below `start` until the records that made the start move
+    /// are durable.
+    storable_start: AtomicI64,
     /// Stored after the batches and their segment are visible, so every offset below it can be
     /// read.
     end: AtomicI64,
@@ -27,6 +30,7 @@ impl LogOffsets {
     pub(super) fn new(start: i64, end: i64) -> Self {
         Self {
             start: AtomicI64::new(start),
+            storable_start: AtomicI64::new(start),
             end: AtomicI64::new(end),
             high_watermark: AtomicI64::new(start),
             first_unstable: AtomicI64::new(NONE_UNSTABLE),
@@ -57,8 +61,25 @@ impl LogOffsets {
         load(&self.first_unstable) != NONE_UNSTABLE
     }
 
+    pub(super) fn storable_start(&self) -> i64 {
+        load(&self.storable_start)
+    }
+
+    /// Sets the start of a log that was emptied, so that nothing has to be synced for it.
     pub(super) fn set_start(&self, offset: i64) {
         store(&self.start, offset);
+        store(&self.storable_start, offset);
+    }
+
+    /// Raises the start in memory only.
+    pub(super) fn raise_start(&self, offset: i64) {
+        store(&self.start, offset);
+    }
+
+    /// Allows the start to be stored, as far as it is at or below `offset`.
+    pub(super) fn raise_storable_start(&self, offset: i64) {
+        let offset = offset.min(self.start()).max(self.storable_start());
+        store(&self.storable_start, offset);
     }
 
     pub(super) fn set_end(&self, offset: i64) {

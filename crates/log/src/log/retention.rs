@@ -1,6 +1,12 @@
 //! Moving the log start and deleting segments: by age, by size, and below the log start.
+//!
+//! Old records are often deleted because of newer ones, such as a coordinator's snapshots. A power loss must not
+//! keep the deletion and take those. So the log start moves at once only in memory. It is stored, and segments
+//! are deleted, only after all records that the log had by then are durable. A follower learns the start after
+//! those records, so the same rule protects it.
 
-use super::{DamageKind, DamagedRange, LockedState, Log};
+use super::record_sync::sync_own_files;
+use super::{DamageKind, DamagedRange, LockedState, Log, snapshots};
 use crate::error::StorageError;
 use crate::segment::Segment;
 use crate::sync::Mutex;
@@ -32,21 +38,50 @@ pub struct LogRetention<'a> {
 impl LogRetention<'_> {
     /// Raises the log start to `offset`, at most to the high watermark. Returns whether it moved.
     /// The next [`delete_old_segments`](Self::delete_old_segments) deletes the segments below it.
+    /// It does not wait for the disk.
     pub fn advance_log_start(&self, offset: i64) -> bool {
         let mut state = self.log.lock();
         self.advance_log_start_locked(&mut state, offset.min(self.log.high_watermark()))
     }
 
-    pub(super) fn advance_log_start_locked(&self, state: &mut LockedState, offset: i64) -> bool {
+    fn advance_log_start_locked(&self, state: &mut LockedState, offset: i64) -> bool {
         if offset <= self.log.log_start_offset() {
             return false;
         }
-        self.log.offsets.set_start(offset);
+        self.log.offsets.raise_start(offset);
         self.log.offsets.raise_high_watermark(offset);
         self.log.epochs.write().truncate_from_start(offset);
         state.producers.on_log_start(offset);
         self.log.offsets.publish_first_unstable(&state.producers);
         true
+    }
+
+    /// Raises the log start to the base offset of the first segment, whose name stores it anyway.
+    pub(super) fn start_at_segment(&self, state: &mut LockedState, base_offset: i64) {
+        self.advance_log_start_locked(state, base_offset);
+        self.log.offsets.raise_storable_start(base_offset);
+    }
+
+    /// Returns the highest log start that may be stored now.
+    pub(crate) fn storable_start(&self) -> i64 {
+        self.log.offsets.storable_start()
+    }
+
+    /// Whether the log start has moved since it was last [made storable](Self::make_start_storable).
+    pub(crate) fn has_unstorable_start(&self) -> bool {
+        self.storable_start() < self.log.log_start_offset()
+    }
+
+    /// Syncs the log if its start has moved, and returns the start that may now be stored.
+    pub(crate) fn make_start_storable(&self) -> Result<i64, StorageError> {
+        // The start is read first, since the sync covers only the records that are there before it.
+        let start = self.log.log_start_offset();
+        if self.storable_start() < start {
+            sync_own_files(self.log)?;
+            let _state = self.log.lock();
+            self.log.offsets.raise_storable_start(start);
+        }
+        Ok(start)
     }
 
     /// Takes segments out of the log that the settings allow to delete: all below the log start, and with
@@ -64,7 +99,16 @@ impl LogRetention<'_> {
         now_ms: i64,
     ) -> Result<DeletedSegments, StorageError> {
         let mut state = self.log.lock();
-        let count = self.deletable(start, now_ms)?;
+        let start = start.min(self.log.log_start_offset());
+        let mut count = self.deletable(start, now_ms)?;
+        if count > 0 {
+            // Appends continue during the sync, and so may other deletions.
+            drop(state);
+            sync_own_files(self.log)?;
+            state = self.log.lock();
+            count = count.min(self.deletable(start, now_ms)?);
+        }
+
         let result = self.delete_first(&mut state, count, /* stay_remote */ false, now_ms);
         result.map_err(|error| self.log.failed(error))
     }
@@ -183,10 +227,14 @@ impl LogRetention<'_> {
         let (deleted, kept) = segments.split_at(count);
         let bytes = deleted.iter().map(|segment| segment.size()).sum();
         if count > 0 {
+            // This snapshot is about to be all that is known of the deleted records' producers.
+            if state.producers.len() > 0 {
+                snapshots::sync(&self.log.home, kept[0].base_offset())?;
+            }
             // The log start moves before the segments go, so a fetch of their offsets is out of
             // range and not an error of the disk.
             if !stay_remote {
-                self.advance_log_start_locked(state, kept[0].base_offset());
+                self.start_at_segment(state, kept[0].base_offset());
             }
             if self.log.config.load().is_tiered {
                 // After a crash, the first epoch tells deleted records from remote ones.

@@ -218,9 +218,8 @@ impl LocalTier<'_> {
     /// settings may come from old metadata, and do not count.
     pub(super) fn leave_tier_if_disabled(&self, state: &mut LockedState) {
         if state.leader_epoch >= 0 && !self.log.config.load().is_tiered {
-            self.log
-                .retention()
-                .advance_log_start_locked(state, self.log.local_log_start_offset());
+            let base_offset = self.log.segments.load()[0].base_offset();
+            self.log.retention().start_at_segment(state, base_offset);
         }
     }
 

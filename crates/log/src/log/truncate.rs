@@ -391,9 +391,9 @@ impl<'a> Truncator<'a> {
         self.log.segments.publish(kept);
         self.log.offsets.set_end(offset);
         state.appender = Appender::new(now_ms);
-        self.log
-            .offsets
-            .set_start(offset.min(self.log.log_start_offset()));
+        if offset < self.log.log_start_offset() {
+            self.log.offsets.set_start(offset);
+        }
 
         let epochs_changed = self.log.epochs.write().truncate_from_end(offset);
         state.snapshots.retain(&self.log.home, |at| at <= offset)?;

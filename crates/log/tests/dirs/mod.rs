@@ -1,5 +1,6 @@
 //! Log directories: identity, locks, placement, loading and stopping.
 
+mod deletions;
 mod failures;
 
 use std::path::{Path, PathBuf};

@@ -9,6 +9,7 @@ use super::filter::Retention;
 use crate::StorageError;
 use crate::files::Stage;
 use crate::log::Generation;
+use crate::log::record_sync::sync_own_files;
 use crate::log::segment_list::SegmentView;
 use crate::log::{Cleaner, LockedState, Segments};
 use crate::segment::Segment;
@@ -29,6 +30,8 @@ impl Cleaner<'_> {
         retention: &Retention<'_>,
         is_left_to_start: &mut bool,
     ) -> Result<(), CompactionError> {
+        // Records are removed because of later ones and of transaction markers, which must be durable first.
+        sync_own_files(self.log)?;
         // The log stores up to where tombstones and markers are removed, before any of them is gone.
         self.log
             .manifest()

@@ -93,6 +93,7 @@ impl ManifestWriter<'_> {
             || !self.log.damage.is_empty()
             || self.log.damage.is_unsaved()
             || store.is_unsaved.load(Ordering::Acquire)
+            || self.log.retention().has_unstorable_start()
             // The first comparison saves most logs the load of their segments.
             || (self.log.log_start_offset() > stored_start
                 && self.log.log_start_to_checkpoint() > Some(stored_start))
@@ -100,6 +101,8 @@ impl ManifestWriter<'_> {
 
     /// Stores the log start offset and the closed segments that have been flushed since the last call.
     pub fn save(&self) -> Result<(), StorageError> {
+        postpone_if_temporary(self.log.retention().make_start_storable().map(drop))?;
+
         let segments = self.log.segments.load_full();
         // This may read the segments' files, so it runs without the log's lock.
         let mut entries = self.new_final_entries(&segments);
@@ -135,6 +138,7 @@ impl ManifestWriter<'_> {
 
     /// Stores the log start offset, and waits until it is durable.
     pub(crate) fn save_log_start(&self) -> Result<(), StorageError> {
+        self.log.retention().make_start_storable()?;
         let log_start_offset = self.log.log_start_to_checkpoint().unwrap_or(0);
         self.edit_unlocked(self.log.lock(), |file| {
             file.change(|manifest| {
