@@ -140,9 +140,15 @@ pub enum FailureResponse {
     ShutDownApplication,
 }
 
+/// Returns whether a coordinator refuses a changed topology with this code. Kafka uses the second from
+/// 4.4.1 on.
+pub(crate) fn refuses_topology(code: ErrorCode) -> bool {
+    code == ErrorCode::INVALID_REQUEST || code == ErrorCode::STREAMS_INVALID_TOPOLOGY_EPOCH
+}
+
 fn join_hint(error: &AdminError) -> &'static str {
     match error {
-        AdminError::Refused { refusal, .. } if refusal.code == ErrorCode::INVALID_REQUEST => {
+        AdminError::Refused { refusal, .. } if refuses_topology(refusal.code) => {
             "; if the topology's topics have changed, stop all instances and run `klamm streams reset APPLICATION --topology-only --execute` \
              (Klamm's coordinator rolls out a topology that only adds topics, and Apache Kafka's accepts no change)"
         }
@@ -206,9 +212,7 @@ impl StreamsError {
     /// Returns whether this version of the application is refused, as every further thread would be.
     pub(crate) fn refuses_version(&self) -> bool {
         match self {
-            Self::Join(AdminError::Refused { refusal, .. }) => {
-                refusal.code == ErrorCode::INVALID_REQUEST
-            }
+            Self::Join(AdminError::Refused { refusal, .. }) => refuses_topology(refusal.code),
             Self::IncompatibleStore { .. } => true,
             _ => false,
         }

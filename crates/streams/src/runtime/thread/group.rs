@@ -240,8 +240,7 @@ impl StreamThread {
         let AdminError::Refused { refusal, .. } = &mut error else {
             return error;
         };
-        // The coordinator refuses a changed topology with this code.
-        if refusal.code != ErrorCode::INVALID_REQUEST {
+        if !crate::streams_error::refuses_topology(refusal.code) {
             return error;
         }
 
