@@ -70,6 +70,7 @@ class GuardedBroker(Broker):
             listener.security.protocol.map=OPEN:PLAINTEXT,USERS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
             controller.listener.names=CONTROLLER inter.broker.listener.name=OPEN sasl.enabled.mechanisms=PLAIN
             authorizer.class.name={AUTHORIZER["authorizer.class.name"]} super.users=User:ANONYMOUS;User:admin
+            klamm.acl.wildcard.topics.only=false
             offsets.topic.replication.factor=1 offsets.topic.num.partitions=1 group.initial.rebalance.delay.ms=0"""
         login = f"listener.name.users.plain.sasl.jaas.config=PlainLoginModule required {logins};"
         (self.folder / "node.properties").write_text("\n".join([*settings.split(), login]))

@@ -276,8 +276,8 @@ class Replacements(nodes.Case):
 
 
 class Rights(Stage):
-    def test_on_klamm(self):
-        self.start(KLAMM)
+    def test_on_klamm_without_the_setting(self):
+        self.start(KLAMM, {SETTING: "false"})
         self.check_sights()
         self.assertEqual(self.sees(member("robot")), {SECRET, RECORD})
         self.check_console()
@@ -295,8 +295,8 @@ class Rights(Stage):
         until(lambda: self.ask("robot", "GET", "/pay.out").status_code == 403)
         self.assertNotIn("robot", str(self.findings()["wildcard-grants"]))
 
-    def test_with_the_setting_only_grants_by_name_count(self):
-        self.start(KLAMM, {SETTING: "true"})
+    def test_by_default_only_grants_by_name_count(self):
+        self.start(KLAMM)
         for user in ["robot", "monitor", "alter", "owner", "banned"]:
             self.assertEqual(self.ask(user, "GET", "").json(), [], user)
             self.assertEqual(self.ask(user, "DELETE", "/pay.out").status_code, 403, user)

@@ -105,6 +105,17 @@ impl Company {
     }
 
     pub(crate) async fn allow(&self, kind: &str, resource: &str, operations: &[&str]) {
+        self.allow_pattern(kind, "LITERAL", resource, operations)
+            .await;
+    }
+
+    /// Lets Ann read every schema, which a grant on the topic `*` does not.
+    pub(crate) async fn allow_schemas(&self) {
+        self.allow_pattern("TOPIC", "PREFIXED", "/subjects/", &["READ"])
+            .await;
+    }
+
+    async fn allow_pattern(&self, kind: &str, pattern: &str, resource: &str, operations: &[&str]) {
         for operation in operations {
             let acl = [
                 ("type", kind),
@@ -112,7 +123,7 @@ impl Company {
                 ("operation", operation),
                 ("principal", "ann"),
             ];
-            let acl = [&acl[..], &[("permission", "ALLOW"), ("pattern", "LITERAL")]].concat();
+            let acl = [&acl[..], &[("permission", "ALLOW"), ("pattern", pattern)]].concat();
             self.admin.post("/acls", &acl).await.is(303);
         }
     }

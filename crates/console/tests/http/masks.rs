@@ -28,6 +28,7 @@ async fn company() -> Company {
     company
         .allow("TOPIC", "*", &["READ", "WRITE", "DESCRIBE_CONFIGS"])
         .await;
+    company.allow_schemas().await;
     company
         .allow(
             "CLUSTER",
@@ -270,6 +271,7 @@ async fn tags_hide_and_show_fields_also_in_records_from_before_the_tag() {
     let company = Company::new(Masks::parse(rules).unwrap()).await;
     let (ann, registry) = (&company.ann, &company.registry);
     company.allow("TOPIC", "*", &["READ"]).await;
+    company.allow_schemas().await;
     let schema = |phone_tags: &str| {
         let text = format!(
             r#"{{"type": "record", "name": "Customer", "fields": [{{"name": "id", "type": "string"}},
@@ -329,6 +331,7 @@ async fn masks_look_through_the_named_branch_of_a_union() {
     let rules = b"a.topics=hiding\na.fields=event.iban\nb.topics=showing\nb.only=event.city";
     let company = Company::new(Masks::parse(rules).unwrap()).await;
     company.allow("TOPIC", "*", &["READ"]).await;
+    company.allow_schemas().await;
     let fields = r#"[{"name": "city", "type": "string"}, {"name": "iban", "type": "string"}]"#;
     let text = format!(
         r#"{{"type": "record", "name": "Entry", "fields": [{{"name": "event", "type": [

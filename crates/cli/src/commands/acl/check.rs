@@ -165,10 +165,11 @@ async fn has_topics_only(admin: &Admin) -> Result<bool, Failure> {
     for (_, described) in admin.describe_configs(&resources, false).await? {
         let Ok(entries) = described else {
             note(&format!(
-                "assuming {}=false; reading this setting requires DESCRIBE_CONFIGS on the cluster",
+                "assuming Klamm's default {}=true, which Apache Kafka lacks; reading this setting requires \
+                 DESCRIBE_CONFIGS on the cluster",
                 services::TOPICS_ONLY
             ));
-            return Ok(false);
+            return Ok(true);
         };
         let entry = entries
             .iter()

@@ -69,7 +69,6 @@ klamm.metrics.listener={metrics}
 # Users have no permissions until an ACL grants them.
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:CN={NODE_NAME};User:{ADMIN}
-klamm.acl.wildcard.topics.only=true
 
 default.replication.factor={REPLICATION_FACTOR}
 min.insync.replicas=2
