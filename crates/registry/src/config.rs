@@ -168,6 +168,17 @@ impl Config {
                 self.login.is_required =
                     one_of(value, &["NONE", "BASIC"]).map_err(invalid)? == "BASIC"
             }
+            // Ignoring such a class could leave the port open.
+            "resource.extension.class"
+            | "schema.registry.resource.extension.class"
+            | "rest.servlet.initializor.classes"
+                if let Some(class) = items(value).find(|class| may_restrict_access(class)) =>
+            {
+                return Err(invalid(format!(
+                    "Klamm cannot run the Java class {class}, so its restrictions would not be enforced; remove it, \
+                     and set {AUTHORIZATION}=acls or authentication.method=BASIC"
+                )));
+            }
             "authentication.realm" => self.login.realm = value.to_owned(),
             "authentication.roles" => self.login.roles = items(value).map(str::to_owned).collect(),
             "authentication.skip.paths" => {
@@ -267,4 +278,11 @@ fn listeners(value: &str) -> Result<Vec<(&'static str, HostPort)>, String> {
         ))
     };
     value.split(',').map(listener).collect()
+}
+
+/// Returns false for Confluent's extensions that only add features.
+fn may_restrict_access(class: &str) -> bool {
+    ![".DekRegistryResourceExtension", ".RuleSetResourceExtension"]
+        .iter()
+        .any(|name| class.ends_with(name))
 }

@@ -126,6 +126,10 @@ fn half_of_a_secure_setup_stops_the_start() {
         ),
         ("listeners=https://127.0.0.1:0", "ssl.keystore"),
         (LOGIN, "users: line 2"),
+        (
+            "resource.extension.class=a.DekRegistryResourceExtension,a.Security",
+            "cannot run the Java class a.Security",
+        ),
     ] {
         assert_does_not_start(start(&site, "registry", settings), reason);
     }
