@@ -14,7 +14,6 @@ use crate::connection_count::ConnectionCount;
 use crate::controller::{ControllerClient, ControllerHandle};
 use crate::coordinators::Coordinators;
 use crate::coordinators::transactions::markers;
-use crate::memory_budget::MemoryBudget;
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::peers::Peers;
@@ -37,7 +36,6 @@ pub(crate) struct Broker {
     shared_partitions: Arc<SharedPartitions>,
     security: Arc<Security>,
     connections: Arc<ConnectionCount>,
-    memory_budget: MemoryBudget,
     metrics: Arc<Metrics>,
 }
 
@@ -94,14 +92,7 @@ impl Broker {
         );
         let metrics = Arc::new(metrics);
 
-        let is_configured = node.layers().text("queued.max.request.bytes").is_some();
-        let memory_budget = MemoryBudget::new(
-            is_configured.then(|| node.config().queued_max_request_bytes),
-            node.environment().executors.memory_limit(),
-        );
-
         Self {
-            memory_budget,
             validation: Arc::new(Validation::new(node.clone())),
             node,
             controller_client,
@@ -152,10 +143,6 @@ impl Broker {
 
     pub(crate) fn connections(&self) -> &ConnectionCount {
         &self.connections
-    }
-
-    pub(crate) fn memory_budget(&self) -> &MemoryBudget {
-        &self.memory_budget
     }
 
     pub(crate) fn metrics(&self) -> &Arc<Metrics> {

@@ -96,7 +96,7 @@ pub trait Executors: Send + Sync {
             ..Bounds::default()
         }
     }
-    /// Returns the bytes of memory that the process may use. `None` if it has no limit, as in a simulation.
+    /// Returns the bytes of memory that the process may use now. `None` if that is unknown, as in a simulation.
     fn memory_limit(&self) -> Option<u64> {
         None
     }

@@ -306,13 +306,13 @@ pub(crate) const LAST_COMMIT_MS_MAX: u64 = 1000;
 /// How long a client may take for its TLS handshake, and again for its first login.
 pub(crate) const AUTHENTICATION_MS_MAX: u64 = 30_000;
 
-/// Requests up to this size fit a connection's smallest buffer, and never wait for `queued.max.request.bytes`.
+/// Requests up to this size fit a connection's smallest buffer, and reserve memory only while that is scarce.
 pub(crate) const UNCOUNTED_REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// While `queued.max.request.bytes` is used up, a client may pause for so long within a request.
+/// While a pool of the memory budget is used up, a client may pause for so long within a request.
 pub(crate) const REQUEST_PAUSE_MS_MAX: u64 = 5000;
 
-/// While `queued.max.request.bytes` is used up, a client may take so long to send a request.
+/// While a pool of the memory budget is used up, a client may take so long to send a request.
 pub(crate) const REQUEST_ARRIVAL_MS_MAX: u64 = 30_000;
 
 /// How often a listener that was added at run time is tried again, if it cannot be opened.

@@ -20,6 +20,7 @@ use crate::environment::{Environment, random_uuid};
 use crate::events::{Event, Events};
 use crate::faults::Faults;
 use crate::limits::METADATA_WAIT_MS_MAX;
+use crate::memory_budget::MemoryBudget;
 use crate::open_connections::OpenConnections;
 
 /// The rack of the other end of some traffic, compared with this node's.
@@ -54,6 +55,7 @@ pub(crate) struct Node {
     condition: Condition,
     events: Arc<Events>,
     open_connections: OpenConnections,
+    memory_budget: MemoryBudget,
     /// `None` unless a balancer runs beside this broker.
     balancer: Mutex<Option<BalancerStatus>>,
     /// Empty unless the node was started for a test with faults.
@@ -70,6 +72,10 @@ impl Node {
         config: BrokerConfig,
     ) -> Self {
         let condition = Condition::new(environment.executors.workers());
+        let memory_budget = MemoryBudget::new(
+            config.queued_max_request_bytes,
+            environment.executors.memory_limit(),
+        );
         Self {
             incarnation_id: random_uuid(&environment),
             environment,
@@ -98,6 +104,7 @@ impl Node {
             condition,
             events: Arc::default(),
             open_connections: OpenConnections::default(),
+            memory_budget,
             balancer: Mutex::default(),
             faults: OnceLock::new(),
         }
@@ -109,6 +116,10 @@ impl Node {
 
     pub(crate) fn node_id(&self) -> i32 {
         self.node_id
+    }
+
+    pub(crate) fn memory_budget(&self) -> &MemoryBudget {
+        &self.memory_budget
     }
 
     pub(crate) fn balancer(&self) -> &Mutex<Option<BalancerStatus>> {

@@ -35,6 +35,8 @@ pub struct WorkerThreads {
     workers: Vec<UnboundedSender<TaskMaker>>,
     load: WorkerLoad,
     disk_threads_max: usize,
+    /// Replaces the process's memory limit.
+    memory_limit: Option<u64>,
     control: UnboundedSender<TaskMaker>,
     quorum: UnboundedSender<TaskMaker>,
     heavy: UnboundedSender<TaskMaker>,
@@ -92,6 +94,7 @@ impl WorkerThreads {
             workers,
             load: WorkerLoad::new(runtimes.iter().map(Handle::metrics).collect()),
             disk_threads_max,
+            memory_limit: None,
             control,
             quorum,
             heavy,
@@ -107,6 +110,13 @@ impl WorkerThreads {
             threads: Mutex::new(threads),
             stopping,
         })
+    }
+
+    /// Sizes the node's memory budget for this many bytes instead of the process's limit, if they are given.
+    #[must_use]
+    pub fn with_memory_limit(mut self, bytes: Option<u64>) -> Self {
+        self.memory_limit = bytes;
+        self
     }
 
     /// Ends all tasks and waits for the threads.
@@ -174,7 +184,8 @@ impl Executors for WorkerThreads {
     }
 
     fn memory_limit(&self) -> Option<u64> {
-        klamm_system::cgroup::memory_limit()
+        self.memory_limit
+            .or_else(|| klamm_system::cgroup::memory_limit().ok())
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {

@@ -151,32 +151,39 @@ impl Inbound {
         if self.start == self.end {
             self.start = 0;
             self.end = 0;
-            self.pool.give(std::mem::take(&mut self.buffer));
+            self.replace_buffer(Vec::new());
         }
     }
 
-    /// Returns the size of the buffer if [`Inbound::shrink_to`] would replace it.
+    /// Returns the size of the buffer.
     #[doc(hidden)]
-    pub fn oversized_bytes(&self, frame_bytes: usize) -> Option<usize> {
-        let needed = frame_bytes.max(self.pending_bytes()).max(READ_BYTES_MIN);
-        (self.buffer.len() / 2 > needed).then_some(self.buffer.len())
+    pub fn buffer_bytes(&self) -> usize {
+        self.buffer.len()
     }
 
-    /// Gives a buffer back that is far larger than a frame of `frame_bytes` needs. Pending bytes are kept.
+    /// Returns whether the buffer is far larger than a frame of `frame_bytes` needs.
     #[doc(hidden)]
-    pub fn shrink_to(&mut self, frame_bytes: usize) {
-        if self.oversized_bytes(frame_bytes).is_none() {
-            return;
-        }
+    pub fn is_oversized_for(&self, frame_bytes: usize) -> bool {
+        self.buffer.len() / 2 > frame_bytes.max(self.pending_bytes()).max(READ_BYTES_MIN)
+    }
 
-        // The pool's next buffer may be as large as this one, so the pending bytes get a new one.
-        let mut smaller = self.pending().to_vec();
-        self.start = 0;
-        self.end = smaller.len();
-        if !smaller.is_empty() {
-            smaller.resize(self.end.max(READ_BYTES_MIN), 0);
+    /// Gives the buffer back, and keeps the pending bytes in one of just their size. The next read enlarges it.
+    #[doc(hidden)]
+    pub fn shrink_to_fit(&mut self) {
+        if self.buffer.len() > self.pending_bytes() {
+            let fitting = self.pending().to_vec();
+            self.start = 0;
+            self.end = fitting.len();
+            self.replace_buffer(fitting);
         }
-        self.pool.give(std::mem::replace(&mut self.buffer, smaller));
+    }
+
+    /// A buffer that has shrunk is freed, since it is too small to read into.
+    fn replace_buffer(&mut self, buffer: Vec<u8>) {
+        let replaced = std::mem::replace(&mut self.buffer, buffer);
+        if replaced.len() >= READ_BYTES_MIN {
+            self.pool.give(replaced);
+        }
     }
 
     /// Returns the size in the next frame's prefix, once the prefix has arrived.
@@ -215,7 +222,7 @@ impl Inbound {
         self.start = 0;
 
         let wanted = self.wanted_end().unwrap_or(READ_BYTES_MIN);
-        if self.end * 2 >= self.buffer.len() {
+        if self.end * 2 >= self.buffer.len() || self.buffer.len() < READ_BYTES_MIN {
             let affordable = READ_BYTES_MIN.max(self.end * 4);
             self.buffer
                 .resize(self.buffer.len().max(wanted.min(affordable)), 0);
@@ -225,7 +232,7 @@ impl Inbound {
 
 impl Drop for Inbound {
     fn drop(&mut self) {
-        self.pool.give(std::mem::take(&mut self.buffer));
+        self.replace_buffer(Vec::new());
     }
 }
 
@@ -351,9 +358,12 @@ mod tests {
         let mut inbound = Inbound::resume(BufferPool::new(1 << 20), 1 << 20, received);
         inbound.next_frame().unwrap().unwrap();
 
-        inbound.shrink_to(10);
-        assert_eq!(inbound.buffer.len(), READ_BYTES_MIN);
-        assert_eq!(inbound.pending(), frame_of(10));
+        assert!(inbound.is_oversized_for(10));
+        inbound.shrink_to_fit();
+        assert_eq!(inbound.buffer, frame_of(10));
+
+        inbound.next_frame().unwrap().unwrap();
+        assert_eq!(inbound.spare().unwrap().len(), READ_BYTES_MIN);
     }
 
     #[test]

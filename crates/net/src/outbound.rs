@@ -20,6 +20,9 @@ const COPIED_SLICE_BYTES_MAX: usize = 16 * 1024;
 /// Slices are copied only while the queue stays within this size, so a slow consumer holds little memory.
 const COPIED_BYTES_MAX: usize = 256 * 1024;
 
+/// Sent bytes that a queue may keep although it never becomes empty.
+const SENT_BYTES_MAX: usize = 256 * 1024;
+
 /// A queue of bytes and file slices, sent in order.
 #[derive(Default)]
 pub struct Outbound {
@@ -33,12 +36,23 @@ pub struct Outbound {
 impl Outbound {
     /// Queues bytes.
     pub fn push_bytes(&mut self, bytes: &[u8]) {
+        if self.sent > SENT_BYTES_MAX.max(self.pending_memory_bytes()) {
+            self.drop_sent();
+        }
         self.bytes.extend_from_slice(bytes);
     }
 
     /// Queues a part of a file. A small one may be read at once.
     pub fn push_slice(&mut self, slice: FileSlice) {
         if slice.length > 0 && !self.try_copy(&slice) {
+            self.push_slice_unread(slice);
+        }
+    }
+
+    /// Queues a part of a file that takes no memory until it is sent.
+    #[doc(hidden)]
+    pub fn push_slice_unread(&mut self, slice: FileSlice) {
+        if slice.length > 0 {
             self.slice_bytes += slice.length;
             self.slices.push_back((self.bytes.len(), slice));
         }
@@ -142,6 +156,14 @@ impl Outbound {
         stream.poll_flush(cx)
     }
 
+    fn drop_sent(&mut self) {
+        self.bytes.drain(..self.sent);
+        for (at, _) in &mut self.slices {
+            *at -= self.sent;
+        }
+        self.sent = 0;
+    }
+
     fn reset(&mut self) {
         self.sent = 0;
         self.bytes.clear();
@@ -231,6 +253,22 @@ mod tests {
             Descriptor::None => None,
         };
         Arc::new(RealFile(file, descriptor))
+    }
+
+    #[test]
+    fn a_queue_that_never_empties_forgets_what_it_has_sent() {
+        let mut outbound = Outbound::default();
+        outbound.push_bytes(&vec![1; 2 * SENT_BYTES_MAX]);
+        outbound.push_slice_unread(FileSlice {
+            source: Arc::new(InMemory(vec![2; 10])),
+            position: 0,
+            length: 10,
+        });
+        outbound.sent = 2 * SENT_BYTES_MAX - 3;
+
+        outbound.push_bytes(&[3]);
+        assert_eq!(outbound.bytes, [1, 1, 1, 3]);
+        assert_eq!((outbound.sent, outbound.slices[0].0), (0, 3));
     }
 
     /// Queues memory, file, memory, file and returns it with the bytes that must arrive.

@@ -255,7 +255,7 @@ class RequestMemory(Case):
             other.sendall(request)
             self.assertTrue(receive(other))
 
-    def test_stalled_clients_hold_up_only_large_requests_and_are_closed(self):
+    def test_stalled_clients_lock_nobody_out_and_are_closed(self):
         broker = self.start(MIB, 2)
         self.sh(f"klamm topic create t --partitions 2 --replication-factor 2 -c min.insync.replicas=2 -b {broker}")
         stalled = [self.enterContext(connect(broker)) for _ in range(40)]
@@ -273,12 +273,11 @@ class RequestMemory(Case):
         with connect(broker) as follower:
             follower.sendall(len(body).to_bytes(4) + body)
             self.assertTrue(receive(follower))
-        self.assertFalse(select.select([waiting], [], [], 0)[0])
 
         self.nodes[0].wait_for("arriving too slowly")
+        self.assertTrue(receive(waiting))
         for connection in stalled:
             connection.close()
-        self.assertTrue(receive(waiting))
 
         (self.folder / "large").write_text(("x" * 600_000 + "\n") * 10)
         self.sh(f"for each in 1 2 3 4; do klamm produce t -b {broker} < large & done; wait")

@@ -28,7 +28,7 @@ class MemoryCgroup:
             swap.write_text("0")
 
     def wrapper(self) -> list[object]:
-        """Returns a command prefix that joins the cgroup first, because a node reads its limit at startup."""
+        """Returns a command prefix that joins the cgroup first, so that all of the node's memory counts."""
         return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', self.path / "cgroup.procs"]
 
     def oom_kill_count(self) -> int:

@@ -50,7 +50,7 @@ class LimitedNode(KlammNodes):
         self.format(NODE)
 
     def settings(self, node: int) -> dict[str, object]:
-        return super().settings(node) | ({} if self.has_budget else {"queued.max.request.bytes": -1})
+        return super().settings(node) | ({} if self.has_budget else {"queued.max.request.bytes": 1 << 40})
 
     def command(self, node: int) -> list[object]:
         return [*self.cgroup.wrapper(), *super().command(node)]
@@ -222,7 +222,7 @@ def main() -> None:
     parser.add_argument("--producers", type=int, default=1000)
     parser.add_argument("--readers", type=int, default=500, help="half read Metadata responses, and half fetch")
     parser.add_argument("--partitions", type=int, default=20_000, help="partitions in each large Metadata response")
-    parser.add_argument("--no-budget", action="store_true", help="set queued.max.request.bytes=-1, as a control")
+    parser.add_argument("--no-budget", action="store_true", help="lift the limit on large requests, as a control")
     options = parser.parse_args()
 
     _, open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -72,8 +72,15 @@ def record_batch(producer_id: int, producer_epoch: int, sequence: int, value: by
     # Attributes, timestamp delta, offset delta, null key, value, and no headers. Zigzag encoding doubles the lengths.
     fields = bytes([0, 0, 0, 1]) + varint(2 * len(value)) + value + bytes([0])
     record = varint(2 * len(fields)) + fields
+    return batch_of(record, producer=(producer_id, producer_epoch, sequence))
+
+
+def batch_of(
+    body: bytes, *, count: int = 1, attributes: int = 0, producer: tuple[int, int, int] = (-1, -1, -1)
+) -> bytes:
+    """Returns a batch with these encoded records. `producer` has its id, epoch and sequence number."""
     now_ms = time.time_ns() // 1_000_000
-    checked = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, producer_id, producer_epoch, sequence, 1) + record
+    checked = struct.pack(">hiqqqhii", attributes, count - 1, now_ms, now_ms, *producer, count) + body
     # No leader epoch, and format version 2.
     batch = struct.pack(">ibI", -1, 2, crc32c(checked)) + checked
     return int64(0) + int32(len(batch)) + batch

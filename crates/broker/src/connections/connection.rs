@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
+use crate::connections::in_flight_memory::{InFlightMemory, waiting_bytes};
 use crate::connections::phase_timer::PhaseTimer;
 use crate::connections::request_memory::{RequestMemory, TooSlow};
 use crate::connections::reset::Resetter;
@@ -36,6 +37,7 @@ use crate::handlers::dispatch;
 use crate::limits::{
     AUTHENTICATION_MS_MAX, CONNECTION_TURN_BYTES, FOLLOWER_TURN_MS, SHUTDOWN_GRACE_MS,
 };
+use crate::memory_budget::Share;
 use crate::response::{LaterResponse, Outcome, RequestError, Response};
 use crate::security::peer::{ListenerRole, Peer};
 use crate::worker_threads::worker_pool;
@@ -210,9 +212,8 @@ struct Connection {
     /// The worker to which it is about to move.
     moving_to: Option<TaskThread>,
     inbound: Inbound,
-    /// `None` if the memory for requests has no limit.
-    memory: Option<RequestMemory>,
-    /// `None` if the memory for responses has no limit.
+    memory: RequestMemory,
+    in_flight_memory: InFlightMemory,
     response_memory: Option<ResponseMemory>,
     outbound: Outbound,
     /// Requests whose answers are not yet in `outbound`, oldest first.
@@ -225,6 +226,8 @@ struct Connection {
     is_held: bool,
     /// The bytes of the ready answers in `unanswered`.
     ready_bytes: usize,
+    /// The estimated memory of the waiting answers in `unanswered`.
+    waiting_bytes: usize,
     /// The bytes of the requests that were handled since the task was woken.
     turn_bytes: usize,
     requests_in_flight_max: usize,
@@ -240,7 +243,11 @@ struct Connection {
 /// An answer in its place in the order.
 enum Answer {
     Ready(Response),
-    Waiting(LaterResponse),
+    Waiting {
+        response: LaterResponse,
+        /// The estimated memory of its request.
+        bytes: usize,
+    },
 }
 
 impl Connection {
@@ -267,7 +274,8 @@ impl Connection {
         Self {
             // The read buffer comes from this worker's pool, and begins with the unread bytes.
             inbound: Inbound::resume(worker_pool(), frame_bytes_max.max(0) as usize, unread),
-            memory: RequestMemory::of(&broker, &peer),
+            memory: RequestMemory::new(&broker),
+            in_flight_memory: InFlightMemory::new(broker.memory_budget().pool(Share::InFlight)),
             response_memory: ResponseMemory::of(&broker, &peer),
             phases: PhaseTimer::new(peer.connection_id),
             peer,
@@ -282,6 +290,7 @@ impl Connection {
             muted: None,
             is_held: false,
             ready_bytes: 0,
+            waiting_bytes: 0,
             turn_bytes: 0,
             requests_in_flight_max: bounds.requests_in_flight_max,
             unsent_bytes_max: bounds.unsent_bytes_max,
@@ -298,10 +307,10 @@ impl Connection {
             self.broker.condition().note_worker_activity(worker);
         }
         self.try_poll(cx)?;
-        if let Some(memory) = &mut self.memory {
-            memory.watch(cx, &self.peer, self.last_read)?;
-            memory.limit_buffer(&self.broker, &mut self.inbound);
-        }
+        let received_bytes = self.inbound.pending_bytes();
+        self.memory
+            .watch(cx, &self.peer, self.last_read, received_bytes)?;
+        self.memory.count_buffer(&mut self.inbound);
         if let Some(memory) = &mut self.response_memory {
             // A response behind a join loses its reservation too: the join may wait for members that wait for memory.
             if self.outbound.is_empty() {
@@ -327,10 +336,9 @@ impl Connection {
             self.poll_answers(cx)?;
             self.poll_send(cx)?;
             self.poll_muted(cx);
-            if let Some(memory) = &mut self.memory
-                && !self.is_held
-            {
-                memory.release(self.muted.is_some());
+            self.count_in_flight();
+            if !self.is_held {
+                self.memory.release(self.muted.is_some());
             }
             if !self.may_handle() {
                 return Ok(());
@@ -341,7 +349,6 @@ impl Connection {
                 return Ok(());
             }
             if handled_all && self.poll_read(cx)?.is_pending() {
-                self.inbound.release();
                 return Ok(());
             }
         }
@@ -366,13 +373,17 @@ impl Connection {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, CloseReason> {
-        if let Some(memory) = &mut self.memory
-            && !memory.may_read(cx, &self.broker, &self.peer, self.inbound.pending())
-        {
+        let received = self.inbound.pending();
+        let Poll::Ready(allowance) =
+            self.memory
+                .poll_allowance(cx, &self.broker, &self.peer, received)
+        else {
             return Ok(Poll::Pending);
-        }
+        };
 
-        let Poll::Ready(read) = self.stream.poll_read(cx, self.inbound.spare()?) else {
+        let spare = self.inbound.spare()?;
+        let length = spare.len().min(allowance);
+        let Poll::Ready(read) = self.stream.poll_read(cx, &mut spare[..length]) else {
             return Ok(Poll::Pending);
         };
         match read? {
@@ -382,7 +393,7 @@ impl Connection {
                 self.last_read = Instant::now();
                 self.last_active = self.last_read;
                 // A reservation does not move, so its request is handled here first.
-                if !self.memory.as_ref().is_some_and(RequestMemory::is_reading) {
+                if !self.memory.is_reading() {
                     self.plan_move();
                 }
                 Ok(Poll::Ready(()))
@@ -414,7 +425,8 @@ impl Connection {
             };
             self.turn_bytes += range.len();
             self.handle_frame(range)?;
-            if self.memory.as_mut().is_some_and(RequestMemory::handled) {
+            self.count_in_flight();
+            if self.memory.handled() {
                 self.plan_move();
             }
         }
@@ -452,6 +464,18 @@ impl Connection {
             && self.peer.muted_until.lock().is_none()
             && self.unanswered.len() < self.requests_in_flight_max
             && self.outbound.pending_memory_bytes() + self.ready_bytes < self.unsent_bytes_max
+            // A request that has reserved its memory is finished first, or it would be closed as too slow.
+            && (!self.in_flight_memory.is_excessive() || self.memory.is_reading())
+    }
+
+    fn count_in_flight(&mut self) {
+        // A follower's pipeline must be read to its end, since the last fetch may be what producers wait for. Its
+        // queue keeps each partition only once.
+        if self.peer.fetch_queue.get().is_some() {
+            return self.in_flight_memory.count(0);
+        }
+        self.in_flight_memory
+            .count(self.waiting_bytes + self.ready_bytes + self.outbound.pending_memory_bytes());
     }
 
     fn handle_frame(&mut self, range: Range<usize>) -> Result<(), CloseReason> {
@@ -477,6 +501,7 @@ impl Connection {
             );
         }
 
+        let bytes = waiting_bytes(frame);
         let has_response = !matches!(outcome, Outcome::Silent);
         self.phases
             .handled(has_response.then_some(self.unanswered.len()));
@@ -486,10 +511,10 @@ impl Connection {
                 self.ready_bytes += response.bytes.len();
                 self.unanswered.push_back(Answer::Ready(response));
             }
-            Outcome::Later(waiting) => self.unanswered.push_back(Answer::Waiting(waiting)),
-            Outcome::BlocksConnection(waiting) => {
+            Outcome::Later(response) => self.await_response(response, bytes),
+            Outcome::BlocksConnection(response) => {
                 self.is_held = true;
-                self.unanswered.push_back(Answer::Waiting(waiting));
+                self.await_response(response, bytes);
             }
             // The login has failed, and the connection ends after this answer.
             Outcome::Last(response) => {
@@ -508,6 +533,12 @@ impl Connection {
                 .allow_frames(self.broker.config().socket_request_max_bytes.max(0) as usize);
         }
         Ok(())
+    }
+
+    fn await_response(&mut self, response: LaterResponse, bytes: usize) {
+        self.waiting_bytes += bytes;
+        self.unanswered
+            .push_back(Answer::Waiting { response, bytes });
     }
 
     fn failed_login_delay(&self) -> Duration {
@@ -530,10 +561,11 @@ impl Connection {
         for at in 0..self.unanswered.len() {
             let is_holding = self.is_held && at + 1 == self.unanswered.len();
             let answer = &mut self.unanswered[at];
-            let Answer::Waiting(waiting) = answer else {
+            let Answer::Waiting { response, bytes } = answer else {
                 continue;
             };
-            let polled = waiting.as_mut().poll(cx);
+            let waited_bytes = *bytes;
+            let polled = response.as_mut().poll(cx);
             // A handler may release the later requests before its answer is ready. `take_release` resets that flag,
             // and comes first so that the flag cannot count for the next request.
             if is_holding && (self.peer.take_release() || polled.is_ready()) {
@@ -552,6 +584,7 @@ impl Connection {
                 }
             };
 
+            self.waiting_bytes -= waited_bytes;
             self.ready_bytes += response.bytes.len();
             *answer = Answer::Ready(response);
             self.phases.ready(at);
@@ -605,7 +638,11 @@ impl Connection {
         let mut sent = 0;
         for (at, slice) in slices {
             self.outbound.push_bytes(&bytes[sent..at]);
-            self.outbound.push_slice(slice);
+            if self.in_flight_memory.is_scarce() {
+                self.outbound.push_slice_unread(slice);
+            } else {
+                self.outbound.push_slice(slice);
+            }
             sent = at;
         }
         self.outbound.push_bytes(&bytes[sent..]);

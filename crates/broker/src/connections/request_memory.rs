@@ -1,124 +1,127 @@
-//! A connection's share of the memory for requests: `queued.max.request.bytes`, or a part of the memory limit.
+//! A connection's share of the memory for requests that are being received.
 //!
-//! A large request reserves its whole size before it is read on, in the order of arrival. A connection
-//! has one reservation at most, and so never waits while it holds bytes. Small requests and those
-//! between nodes reserve nothing: heartbeats and replication go on, whatever clients hold.
+//! A large request reserves its whole size before it is read on. A connection has one reservation at most, and so
+//! never waits while it holds bytes that others wait for.
+//!
+//! All other received bytes count as [`Share::Buffers`], for which nobody waits. While that pool is used up,
+//! connections are *frugal*: they read only a few kilobytes ahead, keep no spare space in their buffers, and reserve
+//! for small requests too. The smallest requests never wait, so heartbeats and votes continue whatever clients hold.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use klamm_net::{BoxFuture, Inbound};
+use klamm_net::Inbound;
 use klamm_protocol::ApiKey;
-use klamm_security::acl::Operation;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
+use super::request_share::share_of;
 use crate::broker::Broker;
 use crate::limits::{REQUEST_ARRIVAL_MS_MAX, REQUEST_PAUSE_MS_MAX, UNCOUNTED_REQUEST_BYTES_MAX};
-use crate::memory_budget::MemoryPool;
-use crate::security::authorization::Resource;
-use crate::security::peer::{ListenerRole, Peer};
+use crate::memory_budget::{MemoryPool, Reservation, Share, Turn};
+use crate::security::peer::Peer;
 
 const PAUSE_MAX: Duration = Duration::from_millis(REQUEST_PAUSE_MS_MAX);
 const ARRIVAL_MAX: Duration = Duration::from_millis(REQUEST_ARRIVAL_MS_MAX);
-/// How often a reservation is checked once it is older than [`PAUSE_MAX`].
+/// How often a reservation is checked, and the least time that a client gets to use it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The requests of other brokers on which replication, transactions and share groups depend.
-const BETWEEN_BROKERS: &[ApiKey] = &[
-    ApiKey::Fetch,
-    ApiKey::ListOffsets,
-    ApiKey::OffsetForLeaderEpoch,
-    ApiKey::RelayPointers,
-    ApiKey::AddPartitionsToTxn,
-    ApiKey::WriteTxnMarkers,
-    ApiKey::InitializeShareGroupState,
-    ApiKey::ReadShareGroupState,
-    ApiKey::WriteShareGroupState,
-];
+/// The bytes that a frugal connection reads without a reservation.
+const FRUGAL_BYTES: usize = 4 << 10;
+/// The bytes that are read before a request reserves. They hold its header, which decides on its pool.
+const HEAD_BYTES: usize = 64;
+const PREFIX_BYTES: usize = 4;
 
 /// A client holds memory that others wait for, and does not fill it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the client's request of {0} bytes is arriving too slowly while queued.max.request.bytes is exhausted"
+    "the client's request of {0} bytes is arriving too slowly while request memory is exhausted"
 )]
 pub(crate) struct TooSlow(usize);
 
 pub(super) struct RequestMemory {
-    pool: MemoryPool,
-    state: Reservation,
-    /// The size of the request of `state`. It may exceed the reservation, if that is the whole pool.
+    buffers: MemoryPool,
+    /// Covers the receive buffer while the connection waits, unless the reservation of `state` does.
+    buffer: Option<Reservation>,
+    state: State,
+    /// The size of the request of `state`.
     request_bytes: usize,
-    /// Covers a receive buffer that is far larger than that request.
-    kept_buffer: Option<OwnedSemaphorePermit>,
     /// Whether the request of `state` carries records.
     has_records: bool,
-    /// When the wait began, or when it ended.
-    since: Instant,
-    next_check: Pin<Box<Sleep>>,
+    /// When that request asked for its memory.
+    asked_at: Instant,
+    /// When it got its memory.
+    granted_at: Instant,
+    /// `None` until the connection's first reservation.
+    next_check: Option<Pin<Box<Sleep>>>,
 }
 
-enum Reservation {
+enum State {
     Idle,
-    /// A large request arrives without a reservation.
-    Exempt,
-    Waiting(BoxFuture<'static, OwnedSemaphorePermit>),
-    Reading(OwnedSemaphorePermit),
+    Waiting(Turn),
+    Reading(Reservation),
     /// The handler has a copy of the request, and holds the connection's later ones back.
     Handling {
-        _reserved: OwnedSemaphorePermit,
+        _reserved: Reservation,
     },
 }
 
 impl RequestMemory {
-    /// `None` if no limit applies to the connection.
-    pub(super) fn of(broker: &Broker, peer: &Peer) -> Option<Self> {
-        if peer.role != ListenerRole::Broker {
-            return None;
-        }
-        Some(Self {
-            pool: broker.memory_budget().requests.clone()?,
+    pub(super) fn new(broker: &Broker) -> Self {
+        let now = Instant::now();
+        Self {
+            buffers: broker.memory_budget().pool(Share::Buffers).clone(),
+            buffer: None,
+            state: State::Idle,
             request_bytes: 0,
-            kept_buffer: None,
-            state: Reservation::Idle,
             has_records: false,
-            since: Instant::now(),
-            next_check: Box::pin(tokio::time::sleep(PAUSE_MAX)),
-        })
+            asked_at: now,
+            granted_at: now,
+            next_check: None,
+        }
     }
 
-    /// Returns whether the incomplete frame that begins with `received` may be read on.
-    pub(super) fn may_read(
+    /// Returns how many bytes may be read after `received`, the beginning of an incomplete frame. That is at least 1.
+    pub(super) fn poll_allowance(
         &mut self,
         cx: &mut Context<'_>,
         broker: &Broker,
         peer: &Peer,
         received: &[u8],
-    ) -> bool {
-        if let Reservation::Idle = self.state
-            && let Some((size, rest)) = received.split_first_chunk()
-            && let Some(api_key) = rest.first_chunk()
+    ) -> Poll<usize> {
+        let is_frugal = self.buffers.is_used_up();
+        let unreserved_bytes_max = if is_frugal {
+            FRUGAL_BYTES
+        } else {
+            UNCOUNTED_REQUEST_BYTES_MAX
+        };
+        if let State::Idle = self.state
+            && let Some((size, head)) = received.split_first_chunk::<PREFIX_BYTES>()
+            && head.len() >= HEAD_BYTES
         {
-            self.begin(
-                broker,
-                peer,
-                u32::from_be_bytes(*size),
-                i16::from_be_bytes(*api_key),
-            );
+            let size = u32::from_be_bytes(*size) as usize;
+            if size > unreserved_bytes_max {
+                self.begin(broker, peer, size, head);
+            }
         }
+
         self.poll_turn(cx);
-        !matches!(self.state, Reservation::Waiting(_))
+        let reserved_bytes = match self.state {
+            State::Waiting(_) => return Poll::Pending,
+            _ if !is_frugal => return Poll::Ready(usize::MAX),
+            State::Reading(_) => self.request_bytes,
+            State::Idle | State::Handling { .. } => 0,
+        };
+        let end = PREFIX_BYTES + reserved_bytes + FRUGAL_BYTES;
+        Poll::Ready(end.saturating_sub(received.len()).max(1))
     }
 
     /// Notes that a frame was handled. Returns whether it had a reservation.
     pub(super) fn handled(&mut self) -> bool {
-        let Reservation::Reading(reserved) = std::mem::replace(&mut self.state, Reservation::Idle)
-        else {
+        let State::Reading(reserved) = std::mem::replace(&mut self.state, State::Idle) else {
             return false;
         };
-        self.state = Reservation::Handling {
+        self.state = State::Handling {
             _reserved: reserved,
         };
         true
@@ -127,39 +130,35 @@ impl RequestMemory {
     /// Frees the bytes of a request that has had its effect. A throttled client also loses its
     /// reservation, since others must not wait out its quota.
     pub(super) fn release(&mut self, is_throttled: bool) {
-        if is_throttled || matches!(self.state, Reservation::Handling { .. }) {
-            self.state = Reservation::Idle;
+        if is_throttled || matches!(self.state, State::Handling { .. }) {
+            self.state = State::Idle;
         }
     }
 
     /// Whether a request arrives into reserved memory.
     pub(super) fn is_reading(&self) -> bool {
-        matches!(self.state, Reservation::Reading(_))
+        matches!(self.state, State::Reading(_))
     }
 
-    /// Keeps the buffer of an earlier request from outlasting its reservation, unless the budget has room for it.
-    pub(super) fn limit_buffer(&mut self, broker: &Broker, inbound: &mut Inbound) {
-        let kept = self.kept_buffer.take();
-        let Some(buffer_bytes) = inbound.oversized_bytes(self.allowed_bytes()) else {
+    /// Counts the buffer of a connection that is about to wait, and shrinks it if the budget cannot spare it.
+    /// Keeping a large one saves a busy producer from growing a new one for each request.
+    pub(super) fn count_buffer(&mut self, inbound: &mut Inbound) {
+        inbound.release();
+        let buffer_bytes = inbound.buffer_bytes();
+        let is_reserved = self.is_reading() && !inbound.is_oversized_for(self.request_bytes);
+        if buffer_bytes == 0 || is_reserved {
+            self.buffer = None;
             return;
-        };
-
-        let covers = |reserved: &OwnedSemaphorePermit| reserved.num_permits() >= buffer_bytes;
-        let pool = broker.memory_budget().kept_buffers.as_ref();
-        self.kept_buffer = kept
-            .filter(covers)
-            .or_else(|| pool?.try_reserve(buffer_bytes).filter(covers));
-        if self.kept_buffer.is_none() {
-            inbound.shrink_to(self.allowed_bytes());
         }
-    }
-
-    /// Returns the size of the large request that the connection's buffer may hold, or 0.
-    fn allowed_bytes(&self) -> usize {
-        match &self.state {
-            Reservation::Exempt | Reservation::Reading(_) => self.request_bytes,
-            Reservation::Idle | Reservation::Waiting(_) | Reservation::Handling { .. } => 0,
+        if self.buffer.as_ref().map(Reservation::bytes) == Some(buffer_bytes) {
+            return;
         }
+
+        self.buffer = None;
+        self.buffer = self.buffers.try_reserve(buffer_bytes).or_else(|| {
+            inbound.shrink_to_fit();
+            (!self.is_reading()).then(|| self.buffers.claim(inbound.buffer_bytes()))
+        });
     }
 
     /// Keeps this connection from holding up the others, and has the task woken for the next check.
@@ -168,78 +167,83 @@ impl RequestMemory {
         cx: &mut Context<'_>,
         peer: &Peer,
         last_read: Instant,
+        received_bytes: usize,
     ) -> Result<(), TooSlow> {
         // The memory may be granted while the connection is not being read, and the time limits count from the grant.
         self.poll_turn(cx);
 
-        while !matches!(self.state, Reservation::Idle | Reservation::Exempt)
-            && self.next_check.as_mut().poll(cx).is_ready()
+        while !matches!(self.state, State::Idle)
+            && let Some(next_check) = &mut self.next_check
+            && next_check.as_mut().poll(cx).is_ready()
         {
-            let is_used_up = self.pool.is_used_up();
-            let is_slow = last_read.elapsed() >= PAUSE_MAX || self.since.elapsed() >= ARRIVAL_MAX;
             let mut interval = CHECK_INTERVAL;
             match &self.state {
-                Reservation::Reading(_) if is_used_up && is_slow => {
+                State::Reading(reserved)
+                    if reserved.pool().is_used_up() && self.is_slow(last_read, received_bytes) =>
+                {
                     return Err(TooSlow(self.request_bytes));
                 }
                 // A join or a long poll may wait for the very requests that wait for its bytes.
-                Reservation::Handling { .. } if !self.has_records => self.state = Reservation::Idle,
-                Reservation::Waiting(_) => {
+                State::Handling { .. } if !self.has_records => self.state = State::Idle,
+                State::Waiting(_) => {
                     // The longer interval only makes the warning rarer.
                     interval = ARRIVAL_MAX;
                     tracing::warn!(
-                        "a request from {} has waited {} s for memory; queued.max.request.bytes is exhausted",
+                        "a request from {} has waited {} s for memory; see `klamm manual limits`",
                         peer.address,
-                        self.since.elapsed().as_secs()
+                        self.asked_at.elapsed().as_secs()
                     );
                 }
                 _ => {}
             }
-            self.next_check.as_mut().reset(Instant::now() + interval);
+            self.check_at(Instant::now() + interval);
         }
         Ok(())
     }
 
-    fn begin(&mut self, broker: &Broker, peer: &Peer, size: u32, api_key: i16) {
-        if size as usize <= UNCOUNTED_REQUEST_BYTES_MAX {
-            return;
-        }
+    /// The first check comes no sooner than [`PAUSE_MAX`] after the request has asked for memory.
+    fn is_slow(&self, last_read: Instant, received_bytes: usize) -> bool {
+        // The socket's buffer takes the first bytes even while the request waits, so the wait is no excuse for those.
+        let has_hardly_begun = received_bytes < UNCOUNTED_REQUEST_BYTES_MAX;
+        let has_paused = last_read.max(self.granted_at).elapsed() >= PAUSE_MAX;
+        has_hardly_begun || has_paused || self.granted_at.elapsed() >= ARRIVAL_MAX
+    }
 
-        self.request_bytes = size as usize;
-        let is_among = |apis: &[ApiKey]| apis.iter().any(|api| api.as_i16() == api_key);
-        let is_of_broker = || {
-            is_among(BETWEEN_BROKERS)
-                && *peer.listener == *broker.inter_broker_listener()
-                && broker
-                    .security()
-                    .may_see(peer, Operation::ClusterAction, Resource::Cluster)
+    fn begin(&mut self, broker: &Broker, peer: &Peer, size: usize, head: &[u8]) {
+        let is_of = |api: ApiKey| head.starts_with(&api.as_i16().to_be_bytes());
+        self.has_records = is_of(ApiKey::Produce) || is_of(ApiKey::MirrorWrite);
+        self.request_bytes = size;
+        self.asked_at = Instant::now();
+        self.granted_at = self.asked_at;
+        self.check_at(self.asked_at + PAUSE_MAX);
+
+        // Even a small request is read into a buffer of the usual size.
+        let bytes = size.max(UNCOUNTED_REQUEST_BYTES_MAX);
+        let pool = broker
+            .memory_budget()
+            .pool(share_of(broker, peer, size, head));
+        self.state = match pool.try_reserve(bytes) {
+            Some(reserved) => State::Reading(reserved),
+            None => State::Waiting(pool.reserve(bytes)),
         };
-        // Logins have a limit of their own, and a stranger must not take the users' memory.
-        if peer.session.awaits_login() || is_of_broker() {
-            self.state = Reservation::Exempt;
-            return;
-        }
-
-        self.has_records = is_among(&[ApiKey::Produce, ApiKey::MirrorWrite]);
-        self.enter(match self.pool.try_reserve(self.request_bytes) {
-            Some(reserved) => Reservation::Reading(reserved),
-            None => Reservation::Waiting(Box::pin(self.pool.reserve(self.request_bytes))),
-        });
     }
 
     fn poll_turn(&mut self, cx: &mut Context<'_>) {
-        if let Reservation::Waiting(turn) = &mut self.state
-            && let Poll::Ready(reserved) = turn.as_mut().poll(cx)
+        if let State::Waiting(turn) = &mut self.state
+            && let Poll::Ready(reserved) = Pin::new(turn).poll(cx)
         {
-            self.enter(Reservation::Reading(reserved));
+            self.state = State::Reading(reserved);
+            self.granted_at = Instant::now();
+            self.check_at((self.asked_at + PAUSE_MAX).max(self.granted_at + CHECK_INTERVAL));
             // The socket may not have been polled in this turn.
             cx.waker().wake_by_ref();
         }
     }
 
-    fn enter(&mut self, state: Reservation) {
-        self.state = state;
-        self.since = Instant::now();
-        self.next_check.as_mut().reset(self.since + PAUSE_MAX);
+    fn check_at(&mut self, deadline: Instant) {
+        match &mut self.next_check {
+            Some(next_check) => next_check.as_mut().reset(deadline),
+            None => self.next_check = Some(Box::pin(tokio::time::sleep_until(deadline))),
+        }
     }
 }

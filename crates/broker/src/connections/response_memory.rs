@@ -18,13 +18,12 @@ use std::task::Context;
 use std::time::Duration;
 
 use klamm_protocol::ApiKey;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::broker::Broker;
 use crate::handlers::dispatch;
 use crate::limits::UNCOUNTED_REQUEST_BYTES_MAX;
-use crate::memory_budget::{Claim, MemoryPool};
+use crate::memory_budget::{MemoryPool, Reservation, Share};
 use crate::response::{HandlerResult, LaterResponse, Outcome, Response};
 use crate::security::peer::{ListenerRole, Peer};
 
@@ -51,7 +50,7 @@ const REPEATABLE: &[ApiKey] = &[
     ApiKey::ListTransactions,
 ];
 
-/// The requests of the data path, whose responses hold no records in memory. They skip the cost of being counted.
+/// The requests of the data path, whose responses hold no records in memory. They count only as in flight.
 const UNCOUNTED: &[ApiKey] = &[ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch];
 
 /// A client holds memory that others wait for, and does not read.
@@ -67,17 +66,14 @@ pub(super) struct ResponseMemory {
 
 struct Reservations {
     pool: MemoryPool,
-    /// The reservations of built responses. They end together, since the send queue frees its memory only when
-    /// it is empty.
-    held: RefCell<Vec<OwnedSemaphorePermit>>,
-    /// The claims of responses that could not wait. They are released with `held`.
-    claims: RefCell<Vec<Claim>>,
+    /// The reservations of built responses. They end together, when the send queue is empty.
+    held: RefCell<Vec<Reservation>>,
 }
 
 impl ResponseMemory {
-    /// `None` if no limit applies to the connection.
+    /// `None` on a controller listener, whose responses must not wait for clients.
     pub(super) fn of(broker: &Broker, peer: &Peer) -> Option<Self> {
-        let pool = broker.memory_budget().responses.as_ref()?;
+        let pool = broker.memory_budget().pool(Share::Responses);
         (peer.role == ListenerRole::Broker).then(|| Self::new(pool.clone()))
     }
 
@@ -86,7 +82,6 @@ impl ResponseMemory {
             reservations: Rc::new(Reservations {
                 pool,
                 held: RefCell::default(),
-                claims: RefCell::default(),
             }),
             next_check: None,
         }
@@ -188,7 +183,6 @@ impl ResponseMemory {
 
     /// Frees the reservations. Call it when the connection's send queue is empty.
     pub(super) fn release(&mut self) {
-        self.reservations.claims.borrow_mut().clear();
         self.reservations.held.borrow_mut().clear();
         self.next_check = None;
     }
@@ -218,14 +212,14 @@ impl ResponseMemory {
 
 impl Reservations {
     fn is_empty(&self) -> bool {
-        self.held.borrow().is_empty() && self.claims.borrow().is_empty()
+        self.held.borrow().is_empty()
     }
 
     /// Counts a response that is queued whether or not memory is free.
     fn claim(&self, response: &Response) {
         if response.bytes.len() > UNCOUNTED_BYTES_MAX {
             let claim = self.pool.claim(response.bytes.len());
-            self.claims.borrow_mut().push(claim);
+            self.held.borrow_mut().push(claim);
         }
     }
 
@@ -247,7 +241,6 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::memory_budget::MemoryBudget;
 
     fn response(size: usize, filler: u8) -> Response {
         Response {
@@ -287,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_large_response_is_built_again_when_memory_is_free_and_a_small_one_never_waits() {
-        let pool = MemoryBudget::new(None, Some(1 << 20)).responses.unwrap();
+        let pool = MemoryPool::new(128 << 10);
         let [mut slow, other] = [pool.clone(), pool].map(ResponseMemory::new);
         assert_eq!(builds(&mut ask(&slow, 100_000)), Some(1));
 
@@ -302,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_later_description_waits_for_memory_but_not_for_the_response_behind_it() {
-        let pool = MemoryBudget::new(None, Some(1 << 20)).responses.unwrap();
+        let pool = MemoryPool::new(128 << 10);
         let mut memory = ResponseMemory::new(pool);
         let mut earlier = describe_later(&memory, 100_000);
         assert_eq!(builds(&mut describe_later(&memory, 100_000)), Some(1));
@@ -315,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_response_that_cannot_be_built_again_counts_but_never_waits() {
-        let pool = MemoryBudget::new(None, Some(1 << 20)).responses.unwrap();
+        let pool = MemoryPool::new(128 << 10);
         let [mut slow, mut joining, other] =
             [pool.clone(), pool.clone(), pool].map(ResponseMemory::new);
         assert_eq!(builds(&mut ask(&slow, 100_000)), Some(1));

@@ -44,6 +44,7 @@ use crate::handlers::fetch_pipeline;
 use crate::handlers::fetch_plan::{PartitionLookup, find_all, plan, reader, session_request};
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::limits::TIER_READS_PER_FETCH_MAX;
+use crate::memory_budget::Share;
 use crate::node::Distance;
 use crate::replicas::fetch_queue::Turn;
 use crate::replicas::parking::SessionFetch;
@@ -55,6 +56,10 @@ use crate::security::client_quotas::{Account, Quota};
 use crate::security::peer::Peer;
 use crate::tier::RemoteFetchParams;
 
+/// While the memory for requests in flight is used up, only a consumer's fetch of so few partitions waits for records.
+const FRUGAL_PARTITIONS_MAX: usize = 32;
+/// A larger one is answered at once, and its connection is not read for this long, so that the consumer cannot spin.
+const FRUGAL_PAUSE_MS_MAX: i32 = 100;
 /// From this version on answers tell where leaders are reached (KIP-951).
 const NODE_ENDPOINTS_SINCE: i16 = 16;
 /// From this version on answers tell of leaders and diverging epochs.
@@ -159,6 +164,10 @@ pub(super) fn serve(
         return Ok(Outcome::Later(Box::pin(fetch.answer_cold(fetched))));
     }
     if fetch.is_complete(&fetched) {
+        Ok(Outcome::Respond(fetch.answer(fetched)?))
+    } else if fetch.lacks_memory_to_wait() {
+        let pause_ms = request.max_wait_ms.min(FRUGAL_PAUSE_MS_MAX);
+        context.peer.mute(i64::from(pause_ms));
         Ok(Outcome::Respond(fetch.answer(fetched)?))
     } else {
         // Tiered storage gets the signal that ends the wait only with a second read.
@@ -548,6 +557,13 @@ impl Fetch {
                 .map_or(self.plan.partitions.is_empty(), SessionFetch::is_outdated)
     }
 
+    fn lacks_memory_to_wait(&self) -> bool {
+        let in_flight = self.broker.memory_budget().pool(Share::InFlight);
+        self.plan.partitions.len() > FRUGAL_PARTITIONS_MAX
+            && matches!(self.reader, Reader::Consumer { .. })
+            && in_flight.is_used_up()
+    }
+
     /// Waits for enough bytes, for an error, or for the request's time to pass.
     ///
     /// `read_at_count` is the [`Fetch::change_count`] from before a read that has found too little. That read is
@@ -594,6 +610,8 @@ impl Fetch {
             if self.is_complete(&fetched) || Instant::now() >= deadline {
                 return self.answer(fetched);
             }
+            // The result is the largest part of a fetch's memory, and the wait may be long.
+            drop(fetched);
 
             // A registration wakes only once. Most waits end after one signal, so it is renewed
             // only if the read after that signal has found too little.

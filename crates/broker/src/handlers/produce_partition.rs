@@ -71,6 +71,8 @@ pub(super) struct Produce<'p> {
     /// The size of all batches of the request.
     bytes: usize,
     batch_count: usize,
+    /// By how many bytes the batches have grown that were rebuilt with their topic's codec.
+    grown_bytes: usize,
 }
 
 /// The work that validating a batch requires in addition to reading it.
@@ -158,6 +160,7 @@ impl<'p> Produce<'p> {
             leaders: BTreeSet::new(),
             bytes: batches(request).map(<[u8]>::len).sum(),
             batch_count: batches(request).count(),
+            grown_bytes: 0,
         }
     }
 
@@ -318,6 +321,13 @@ impl<'p> Produce<'p> {
             rules.limits.batch_bytes_max = rules.limits.batch_bytes_max.min(share);
         }
 
+        // All batches are held until the last is checked. Every producer retries this error, with fewer batches.
+        if self.grown_bytes > HELPED_INFLATED_BYTES_MAX {
+            let reason = "the request's batches take too much memory with their topics' codec";
+            let refusal = Refusal::new(ErrorCode::NOT_ENOUGH_REPLICAS, reason.to_owned());
+            return Ok(Err(refusal.by(partition)));
+        }
+
         // The other threads have small shares, so only this one draws on the memory for large batches.
         let may_be_large = self.thread == Thread::Heavy;
         let mut validate = |rules: ProduceRules| match &validating {
@@ -337,6 +347,10 @@ impl<'p> Produce<'p> {
         );
         if is_too_large && self.thread != Thread::Heavy {
             return self.move_on();
+        }
+
+        if let Ok(batch) = &batch {
+            self.grown_bytes += batch.header().size().saturating_sub(records.len());
         }
 
         let batch = batch

@@ -5,14 +5,12 @@
 use klamm_records::{BatchBuilder, Compression, Header, NewRecord};
 use klamm_replica::share::{DeadLetter, DeadLetterCause};
 
-use super::originals::{Original, OriginalHeader, Originals};
+use super::originals::{Original, OriginalHeader, Originals, STRIPPED_HEADER};
 use super::settings::LetterContent;
 use super::shared_partition::SharedPartition;
 
 /// Marks the letter of a record that retention had deleted before it could be copied.
 const DELETED_HEADER: &str = "klamm-dlq-record-deleted";
-/// Marks a letter that its topic took only without the record's value.
-const STRIPPED_HEADER: &str = "klamm-dlq-value-refused";
 
 /// Letters for one batch, in the order of their records' offsets. There is at least one.
 pub(super) struct Letters {

@@ -9,7 +9,7 @@ use klamm_log::disk::without_waiting;
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
 use klamm_records::{
-    AnyBatch, BatchHeader, Compression, DecompressLimits, Record, RecordError, any_batches,
+    AnyBatch, BatchHeader, Bounded, Compression, DecompressLimits, Record, RecordError, any_batches,
 };
 use tokio::sync::Notify;
 
@@ -23,6 +23,10 @@ use crate::tier::RemoteFetchParams;
 
 /// How much of the log is read at a time.
 const READ_BYTES: usize = 1024 * 1024;
+/// More headers of one record are not copied. An empty one takes two bytes in the log, and dozens in a copy.
+const HEADERS_MAX: usize = 100_000;
+/// Marks a letter that lacks its record's value, which was too large.
+pub(super) const STRIPPED_HEADER: &str = "klamm-dlq-value-refused";
 
 /// A record of the source topic.
 pub(super) struct Original {
@@ -194,10 +198,17 @@ fn copy_records(
 
     let mut records = batch.records(limits)?;
     while room > 0
-        && let Some(record) = records.next_record()?
+        && let Some(bounded) = records.next_within(DEAD_LETTER_COPY_BYTES_MAX)?
     {
+        let (Bounded::Whole(record) | Bounded::Abridged(record)) = bounded;
         if offsets.contains(&record.offset) {
-            let copy = Original::of(&record);
+            let mut copy = Original::of(&record);
+            if matches!(bounded, Bounded::Abridged(_)) {
+                copy.headers.push(OriginalHeader {
+                    key: STRIPPED_HEADER.into(),
+                    value: Some("true".into()),
+                });
+            }
             room = room.saturating_sub(copy.size());
             copies.push(copy);
         }
@@ -218,15 +229,45 @@ impl Original {
 
     fn of(record: &Record<'_>) -> Self {
         let copy = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-        let headers = record.headers.map(|header| OriginalHeader {
-            key: header.key.to_vec(),
-            value: copy(header.value),
-        });
+        let headers = record
+            .headers
+            .take(HEADERS_MAX)
+            .map(|header| OriginalHeader {
+                key: header.key.to_vec(),
+                value: copy(header.value),
+            });
         Self {
             offset: record.offset,
             key: copy(record.key),
             value: copy(record.value),
             headers: headers.collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_records::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_record_that_inflates_beyond_the_limit_is_copied_without_its_value() {
+        let mut builder = BatchBuilder::new(0).codec(Compression::Zstd);
+        for size in [DEAD_LETTER_COPY_BYTES_MAX + 1, 3] {
+            builder.append(&NewRecord {
+                key: Some(b"job"),
+                value: Some(&vec![0; size]),
+                ..NewRecord::default()
+            });
+        }
+        let bytes = builder.build();
+        let batch = AnyBatch::parse(&bytes).unwrap();
+
+        let copies = copy_records(&batch, &(0..=1), usize::MAX, Default::default()).unwrap();
+        assert_eq!(copies[0].key.as_deref(), Some(&b"job"[..]));
+        assert_eq!(copies[0].value, None);
+        assert_eq!(copies[0].headers[0].key, STRIPPED_HEADER.as_bytes());
+        assert_eq!(copies[1].value, Some(vec![0; 3]));
     }
 }

@@ -21,13 +21,16 @@ use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use klamm_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 use klamm_protocol::remote_log_record::RemoteLogRecord;
 use klamm_protocol::{ErrorCode, Records, Uuid};
-use klamm_records::{BatchBuilder, DecompressLimits, NewRecord, any_batches};
+use klamm_records::{BatchBuilder, Bounded, DecompressLimits, NewRecord, any_batches};
 use klamm_replica::tier::{Author, Catalog, METADATA_TOPIC};
 use tokio::time::Instant;
 
 use super::TierError::Metadata;
 use super::{Tier, TierError};
 use crate::replicas::partition::{Partition, TransactionRules};
+
+/// A compressed record of more bytes is not read into memory. Real ones have a few hundred.
+const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes replayed at a time, under the catalog's lock.
 const READ_BYTES: i32 = 256 * 1024;
@@ -75,8 +78,9 @@ impl Replay {
             let mut records = batch
                 .records(DecompressLimits::default())
                 .map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
-            while let Some(record) = records
-                .next_record()
+            // Any client that may write to the topic can add a record. An abridged one is skipped as unreadable.
+            while let Some(Bounded::Whole(record) | Bounded::Abridged(record)) = records
+                .next_within(RECORD_BYTES_MAX)
                 .map_err(|_| ErrorCode::CORRUPT_MESSAGE)?
             {
                 if let Err(error) =

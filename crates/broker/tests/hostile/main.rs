@@ -5,6 +5,7 @@ mod batches;
 mod extremes;
 mod frames;
 mod limits;
+mod memory;
 #[allow(dead_code)]
 #[path = "../../../protocol/generator/parse.rs"]
 mod parse;

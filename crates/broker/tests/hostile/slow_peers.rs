@@ -13,7 +13,7 @@ use crate::running::{
 
 /// Writes the same again and again until the other side takes no more, or `bytes_max`; how many bytes it
 /// took.
-fn write_until_stuck(
+pub(crate) fn write_until_stuck(
     stream: &mut TcpStream,
     bytes: &[u8],
     bytes_max: usize,

@@ -787,3 +787,52 @@ fn a_round_removes_nothing_once_the_policy_has_changed() {
         assert_eq!(log.size(), size, "{change_at}");
     }
 }
+
+#[test]
+fn large_compressed_records_are_kept_and_dropped_like_any_others() {
+    let large_value = "v".repeat(9 << 20);
+    let large_key = "k".repeat(200_000);
+    let similar_key = large_key.clone() + "2";
+    for codec in Compression::ALL {
+        let (disk, log) = new_log(LogConfig {
+            segment_bytes: 32 << 20,
+            segment_ms: 1,
+            ..config()
+        });
+        let records = [
+            ("replaced", Some(large_value.as_str())),
+            ("kept", Some(large_value.as_str())),
+            (large_key.as_str(), Some("old")),
+            (similar_key.as_str(), None),
+        ];
+        append(&log, keyed(BatchBuilder::new(0).codec(codec), &records));
+        put(
+            &log,
+            &[("replaced", Some("new")), (&large_key, Some("new"))],
+        );
+        // A later timestamp begins a new segment.
+        let mut later = BatchBuilder::new(0);
+        later.append(&NewRecord {
+            timestamp: 1000,
+            key: Some(b"filler"),
+            value: Some(b""),
+            headers: &[],
+        });
+        append(&log, later.finish());
+
+        let mut expected = vec![
+            record(1, "kept", Some(&large_value)),
+            record(3, &similar_key, None),
+            record(4, "replaced", Some("new")),
+            record(5, &large_key, Some("new")),
+        ];
+        compact_at(&log, 2000);
+        assert!(kept(&log) == expected, "{codec}");
+
+        // The second round finds the keys of the first by their hashes, and removes the tombstone.
+        expected.remove(1);
+        compact_at(&log, 5000);
+        assert!(kept(&log) == expected, "{codec}");
+        assert_verified(&disk, &log);
+    }
+}

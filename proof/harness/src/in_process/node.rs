@@ -47,6 +47,8 @@ pub struct Node {
     pub store: Option<Arc<dyn RemoteStore>>,
     /// How many threads serve connections. With one, connections are served in their order.
     pub workers: usize,
+    /// The bytes from which it derives its memory budget. `None` for the process's limit.
+    pub memory_limit: Option<u64>,
     /// `None` for the machine's own disk.
     disk: Option<SimulatedDisk>,
     temporary_folder: Option<TempDir>,
@@ -104,6 +106,7 @@ impl Node {
             random: Arc::new(SystemRandom),
             store: None,
             workers: 1,
+            memory_limit: None,
             disk,
             temporary_folder: None,
             run: None,
@@ -280,7 +283,8 @@ impl Node {
     }
 
     fn environment(&self) -> (Environment, Threads) {
-        let threads = Arc::new(WorkerThreads::start(self.workers, 1).unwrap());
+        let threads = WorkerThreads::start(self.workers, 1).unwrap();
+        let threads = Arc::new(threads.with_memory_limit(self.memory_limit));
         let environment = Environment {
             network: self.network.clone(),
             disk: match &self.disk {

@@ -56,9 +56,11 @@ pub(super) fn run(cleaner: &Cleaner, topics: Topics, partition: &Partition) {
     // As in Kafka, the threads divide the memory, and a thread its buffer between reading and writing.
     let config = replicas.node().config();
     let threads = config.log_cleaner_threads.max(1);
+    let dedupe_bytes = (config.log_cleaner_dedupe_buffer_size.max(0) as u64)
+        .min(replicas.node().memory_budget().cleaner_bytes_max());
     let ticket = Cell::new(0);
     let limits = CleanerLimits {
-        map_bytes: (config.log_cleaner_dedupe_buffer_size / i64::from(threads)).max(0) as u64,
+        map_bytes: dedupe_bytes / threads as u64,
         load_factor: config.log_cleaner_io_buffer_load_factor,
         buffer_bytes: (config.log_cleaner_io_buffer_size / threads / 2).max(0) as usize,
         throttle: &|bytes| pace(cleaner, topics, &ticket, bytes),
@@ -86,7 +88,7 @@ pub(super) fn run(cleaner: &Cleaner, topics: Topics, partition: &Partition) {
         Err(CompactionError::Interrupted) => {
             tracing::debug!("postponed the compaction of {topic}-{index}")
         }
-        Err(error @ CompactionError::Record { .. }) => {
+        Err(error @ (CompactionError::Record { .. } | CompactionError::Overgrown { .. })) => {
             tracing::error!("{topic}-{index} cannot be compacted; retrying later: {error}")
         }
     }

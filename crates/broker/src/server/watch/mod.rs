@@ -11,6 +11,7 @@ mod disks;
 mod doubts;
 mod hangs;
 mod login_checks;
+mod memory_limit;
 mod names;
 mod pulse;
 mod reports;
@@ -56,6 +57,13 @@ pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     broker
         .environment()
         .spawn(TaskThread::Watch, move || login_checks::run(logging_in));
+
+    if broker.environment().executors.memory_limit().is_some() {
+        let limited = broker.clone();
+        broker
+            .environment()
+            .spawn(TaskThread::Watch, move || memory_limit::follow(limited));
+    }
 }
 
 /// Judges the disks, the threads and the contact with other brokers at each tick, and publishes the verdicts, which

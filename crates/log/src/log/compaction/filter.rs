@@ -4,14 +4,18 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use klamm_records::{
-    AnyBatch, Batch, BatchBuilder, BatchHeader, DecompressLimits, LegacyBatch, Record, RecordError,
-    TimestampType,
+    AcceptedBatch, AnyBatch, Batch, BatchBuilder, BatchHeader, BatchRewriter, DecompressLimits,
+    LegacyBatch, RecordError, RewriteError, Summary, TimestampType,
 };
 
-use super::offset_map::OffsetMap;
+use super::offset_map::{KeyHasher, OffsetMap};
 use crate::log::Generation;
 use crate::producers::ProducerState;
 use crate::unpacking::unpack;
+
+/// A rewritten batch may have twice its old size and so many bytes more. Only a batch that was made for an encoder
+/// with a larger window grows like that.
+const GROWTH_BYTES_MAX: usize = 32 << 20;
 
 /// The criteria for keeping a record.
 pub(super) struct Retention<'a> {
@@ -57,11 +61,18 @@ impl Retention<'_> {
         &self,
         batch: &AnyBatch<'_>,
         is_obsolete: bool,
-    ) -> Result<FilteredBatch, RecordError> {
-        unpack(|limits| match batch {
-            AnyBatch::V2(batch) => self.filter_batch(batch, is_obsolete, limits),
-            AnyBatch::Legacy(batch) => self.filter_legacy(batch, limits),
-        })
+    ) -> Result<FilteredBatch, RewriteError> {
+        // `unpack` must see the errors of reading, and passes any other on as a result.
+        unpack(|limits| {
+            let filtered = match batch {
+                AnyBatch::V2(batch) => self.filter_batch(batch, is_obsolete, limits),
+                AnyBatch::Legacy(batch) => self.filter_legacy(batch, limits),
+            };
+            match filtered {
+                Err(RewriteError::Records(error)) => Err(error),
+                other => Ok(other),
+            }
+        })?
     }
 
     fn filter_batch(
@@ -69,7 +80,7 @@ impl Retention<'_> {
         batch: &Batch<'_>,
         is_obsolete: bool,
         limits: DecompressLimits,
-    ) -> Result<FilteredBatch, RecordError> {
+    ) -> Result<FilteredBatch, RewriteError> {
         let header = batch.header();
         let is_control = header.attributes.is_control();
         let horizon_ms = header.delete_horizon_ms();
@@ -99,20 +110,20 @@ impl Retention<'_> {
             self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
         if drops_all {
             return Ok(if keeps_header {
-                rewritten(BatchBuilder::rewriting(header))
+                rewritten(BatchBuilder::rewriting(header).finish())
             } else {
                 FilteredBatch::Nothing
             });
         }
 
-        let stays = |record: &Record<'_>| is_control || self.stays(record, is_past);
-        let survey = survey(AnyBatch::V2(*batch), stays, limits)?;
+        let stays = |record: &Summary, key| is_control || self.stays(record, key, is_past);
+        let survey = survey(AnyBatch::V2(*batch), self.map, stays, limits)?;
         // The first round that keeps a tombstone or an obsolete marker starts its `delete.retention.ms`.
         let needs_horizon =
             horizon_ms.is_none() && (survey.has_tombstones || is_obsolete && is_control);
         if survey.first_kept.is_none() {
             return Ok(if keeps_header {
-                rewritten(BatchBuilder::rewriting(header))
+                rewritten(BatchBuilder::rewriting(header).finish())
             } else {
                 FilteredBatch::Nothing
             });
@@ -127,8 +138,7 @@ impl Retention<'_> {
         if let Some(horizon_ms) = horizon_ms.or(new_horizon_ms) {
             builder = builder.delete_horizon_ms(horizon_ms);
         }
-        retain(AnyBatch::V2(*batch), &survey, &mut builder, limits)?;
-        Ok(rewritten(builder))
+        retain(AnyBatch::V2(*batch), &survey, builder, limits).map(rewritten)
     }
 
     /// Converts what stays of a legacy message set into a batch of the current format.
@@ -136,9 +146,9 @@ impl Retention<'_> {
         &self,
         batch: &LegacyBatch<'_>,
         limits: DecompressLimits,
-    ) -> Result<FilteredBatch, RecordError> {
-        let stays = |record: &Record<'_>| self.stays(record, /* is_past */ false);
-        let survey = survey(AnyBatch::Legacy(*batch), stays, limits)?;
+    ) -> Result<FilteredBatch, RewriteError> {
+        let stays = |record: &Summary, key| self.stays(record, key, /* is_past */ false);
+        let survey = survey(AnyBatch::Legacy(*batch), self.map, stays, limits)?;
         let Some(first_kept) = survey.first_kept else {
             return Ok(FilteredBatch::Nothing);
         };
@@ -153,19 +163,19 @@ impl Retention<'_> {
                 builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
         }
 
-        retain(AnyBatch::Legacy(*batch), &survey, &mut builder, limits)?;
-        Ok(rewritten(builder))
+        retain(AnyBatch::Legacy(*batch), &survey, builder, limits).map(rewritten)
     }
 
     /// Whether a record stays. A tombstone goes once its batch's delete horizon has passed. A
     /// record without a key is dropped.
-    fn stays(&self, record: &Record<'_>, is_past: bool) -> bool {
+    fn stays(&self, record: &Summary, key: KeyHasher, is_past: bool) -> bool {
         if record.offset >= self.map.end_offset() {
             return true;
         }
 
-        let Some(key) = record.key else { return false };
-        !self.map.is_replaced(key, record.offset) && (record.value.is_some() || !is_past)
+        record.has_key
+            && !self.map.is_replaced(key, record.offset)
+            && (record.has_value || !is_past)
     }
 
     /// Whether the batch holds the last that a producer wrote: its sequence number, or after a marker only
@@ -186,8 +196,7 @@ impl Retention<'_> {
     }
 }
 
-fn rewritten(builder: BatchBuilder) -> FilteredBatch {
-    let batch = builder.finish();
+fn rewritten(batch: AcceptedBatch<'_>) -> FilteredBatch {
     let max_timestamp = batch.header().max_timestamp;
     FilteredBatch::Rewritten {
         bytes: batch.into_bytes(),
@@ -197,34 +206,48 @@ fn rewritten(builder: BatchBuilder) -> FilteredBatch {
 
 fn survey(
     batch: AnyBatch<'_>,
-    stays: impl Fn(&Record<'_>) -> bool,
+    map: &OffsetMap,
+    stays: impl Fn(&Summary, KeyHasher) -> bool,
     limits: DecompressLimits,
 ) -> Result<Survey, RecordError> {
     let mut survey = Survey::default();
     let mut records = batch.records(limits)?;
-    while let Some(record) = records.next_record()? {
-        let is_kept = stays(&record);
+    loop {
+        let mut key = map.hasher();
+        let see_key = |offset, piece: &[u8]| {
+            if map.needs_key(offset) {
+                key.write(piece);
+            }
+        };
+        let Some(record) = records.next_summary_with_key(see_key)? else {
+            return Ok(survey);
+        };
+
+        let is_kept = stays(&record, key);
         survey.stays.push(is_kept);
         if is_kept {
-            survey.has_tombstones |= record.value.is_none();
+            survey.has_tombstones |= !record.has_value;
             survey.first_kept.get_or_insert(record.offset);
         }
     }
-    Ok(survey)
 }
 
+/// Copies the records that stay. The survey has checked their structure.
 fn retain(
     batch: AnyBatch<'_>,
     survey: &Survey,
-    builder: &mut BatchBuilder,
+    builder: BatchBuilder,
     limits: DecompressLimits,
-) -> Result<(), RecordError> {
+) -> Result<AcceptedBatch<'static>, RewriteError> {
+    let bytes_max = 2 * batch.bytes().len() + GROWTH_BYTES_MAX;
+    let mut rewriter = BatchRewriter::new(builder, bytes_max);
     let mut records = batch.records(limits)?;
-    let mut stays = survey.stays.iter();
-    while let Some(record) = records.next_record()? {
-        if stays.next() == Some(&true) {
-            builder.retain(&record);
+    for &stays in &survey.stays {
+        if stays {
+            rewriter.retain_next(&mut records)?;
+        } else {
+            records.next_summary()?;
         }
     }
-    Ok(())
+    Ok(rewriter.finish())
 }

@@ -15,6 +15,7 @@
 //!   after its last record is gone. Both also stay until every replica has them.
 //! - What producers need to go on is kept: the last batch of each that is remembered stays, without records
 //!   if need be.
+//! - A compressed record is streamed, so memory does not grow with its decompressed size.
 //! - A stop at any moment leaves either the old segments or the new ones.
 //!
 //! A round is abandoned once the log is closed or has another [`Generation`].
@@ -79,6 +80,17 @@ pub enum CompactionError {
         offset: i64,
         /// The underlying error.
         source: RecordError,
+    },
+    /// A batch compresses so much worse with this broker's encoder that its remainder cannot be held in memory.
+    #[error(
+        "the batch that ends at offset {offset} would grow to more than {size} bytes when it is compressed again; \
+         write newer records or tombstones for its keys"
+    )]
+    Overgrown {
+        /// The batch's last offset.
+        offset: i64,
+        /// The size at which the rewrite was abandoned.
+        size: usize,
     },
 }
 
@@ -206,7 +218,9 @@ impl Cleaner<'_> {
             Err(CompactionError::Storage(error)) if error.is_of_deleted_segment() => {
                 return Err(CompactionError::Interrupted);
             }
-            Err(CompactionError::Record { offset, .. }) => Some(*offset),
+            Err(
+                CompactionError::Record { offset, .. } | CompactionError::Overgrown { offset, .. },
+            ) => Some(*offset),
             Err(CompactionError::Storage(error)) if error.is_damage() => {
                 error.unreadable_file().map(|(base_offset, _)| base_offset)
             }
@@ -397,11 +411,13 @@ fn note_keys(
 ) -> Result<bool, RecordError> {
     let mut waiting = Vec::with_capacity(COMPACTION_KEYS_AT_A_TIME);
     let mut records = batch.records(limits)?;
-    while let Some(record) = records.next_record()? {
-        if let Some(key) = record.key
-            && record.offset >= start
-        {
-            waiting.push(map.keyed(key, record.offset));
+    loop {
+        let mut key = map.hasher();
+        let Some(record) = records.next_summary_with_key(|_, piece| key.write(piece))? else {
+            break;
+        };
+        if record.has_key && record.offset >= start {
+            waiting.push(key.finish(record.offset));
         }
 
         if waiting.len() == COMPACTION_KEYS_AT_A_TIME {

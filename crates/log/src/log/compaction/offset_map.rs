@@ -6,7 +6,7 @@
 //! A look-up in a large table misses the processor's cache. So the map also has one bit for each noted offset, which
 //! says whether a newer record has replaced it. Only records of earlier rounds are looked up by their key.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::hash::{BuildHasher, DefaultHasher, Hasher, RandomState};
 use std::hint::black_box;
 use std::ops::Range;
 
@@ -29,6 +29,26 @@ type Slot = [u64; 3];
 pub(super) struct KeyOffset {
     hashes: [u64; 2],
     offset: i64,
+}
+
+/// Hashes a key that comes in pieces.
+pub(super) struct KeyHasher(DefaultHasher);
+
+impl KeyHasher {
+    pub(super) fn write(&mut self, piece: &[u8]) {
+        self.0.write(piece);
+    }
+
+    /// Returns the record as [`OffsetMap::put_all`] takes it.
+    pub(super) fn finish(mut self, offset: i64) -> KeyOffset {
+        // The second hash is that of a longer message, so the key is read only once.
+        let first = self.0.finish();
+        self.0.write_u8(0);
+        KeyOffset {
+            hashes: [first, self.0.finish()],
+            offset,
+        }
+    }
 }
 
 /// Newest offsets by key.
@@ -76,17 +96,8 @@ impl OffsetMap {
         }
     }
 
-    /// Returns a record as [`put_all`](Self::put_all) takes it.
-    pub(super) fn keyed(&self, key: &[u8], offset: i64) -> KeyOffset {
-        // The second hash is that of a longer message, so the key is read only once.
-        let mut hasher = self.secret.build_hasher();
-        hasher.write(key);
-        let first = hasher.finish();
-        hasher.write_u8(0);
-        KeyOffset {
-            hashes: [first, hasher.finish()],
-            offset,
-        }
+    pub(super) fn hasher(&self) -> KeyHasher {
+        KeyHasher(self.secret.build_hasher())
     }
 
     /// Notes records, which may have been noted before. False when there is no room for one of their keys.
@@ -100,12 +111,17 @@ impl OffsetMap {
         records.iter().all(|record| self.put(record))
     }
 
+    /// Whether [`is_replaced`](Self::is_replaced) looks at the key of the record with this offset.
+    pub(super) fn needs_key(&self, offset: i64) -> bool {
+        !self.tracked.contains(&offset)
+    }
+
     /// Whether a newer record has the key of this one.
-    pub(super) fn is_replaced(&self, key: &[u8], offset: i64) -> bool {
-        if self.tracked.contains(&offset) {
+    pub(super) fn is_replaced(&self, key: KeyHasher, offset: i64) -> bool {
+        if !self.needs_key(offset) {
             return self.has_bit(offset);
         }
-        let [_, _, behind] = self.slots[self.find(self.keyed(key, offset).hashes)];
+        let [_, _, behind] = self.slots[self.find(key.finish(offset).hashes)];
         offset < behind as i64 - 1
     }
 
@@ -200,13 +216,19 @@ mod tests {
 
     use super::*;
 
+    fn hashed(map: &OffsetMap, key: u64) -> KeyHasher {
+        let mut hasher = map.hasher();
+        hasher.write(&key.to_be_bytes());
+        hasher
+    }
+
     fn put(map: &mut OffsetMap, key: u64, offset: i64) -> bool {
-        let record = map.keyed(&key.to_be_bytes(), offset);
+        let record = hashed(map, key).finish(offset);
         map.put_all(&[record])
     }
 
     fn is_replaced(map: &OffsetMap, key: u64, offset: i64) -> bool {
-        map.is_replaced(&key.to_be_bytes(), offset)
+        map.is_replaced(hashed(map, key), offset)
     }
 
     /// The table grows twice. The offsets lie so far apart that only the first half of them has bits.

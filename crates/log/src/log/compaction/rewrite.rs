@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use klamm_records::AnyBatch;
+use klamm_records::{AnyBatch, RewriteError};
 
 use super::CompactionError;
 use super::filter::{FilteredBatch, Retention};
@@ -82,13 +82,8 @@ impl Cleaner<'_> {
 
             // The result only says whether the closure has ended the walk early, which it never does.
             let _ = round.walk(segment, 0..end.size, |entry, batch| {
-                let filtered =
-                    filter(&batch, retention, transactions, &mut aborted).map_err(|source| {
-                        CompactionError::Record {
-                            offset: entry.last_offset,
-                            source,
-                        }
-                    })?;
+                let filtered = filter(&batch, retention, transactions, &mut aborted)
+                    .map_err(|error| failure(entry.last_offset, error))?;
 
                 if writer.is_none() && !matches!(filtered, FilteredBatch::Original) {
                     let writer = writer.insert(begin_writing()?);
@@ -128,7 +123,7 @@ fn filter(
     retention: &Retention<'_>,
     transactions: &mut Transactions,
     aborted: &mut Vec<AbortedTransaction>,
-) -> Result<FilteredBatch, klamm_records::RecordError> {
+) -> Result<FilteredBatch, RewriteError> {
     let is_obsolete = match batch {
         AnyBatch::V2(batch) if batch.header().attributes.is_control() => {
             let marker = transactions.meet_control_batch(batch)?;
@@ -139,6 +134,14 @@ fn filter(
         AnyBatch::Legacy(_) => false,
     };
     retention.filter(batch, is_obsolete)
+}
+
+/// Returns the error for the batch that ends at `offset`.
+fn failure(offset: i64, error: RewriteError) -> CompactionError {
+    match error {
+        RewriteError::Records(source) => CompactionError::Record { offset, source },
+        RewriteError::TooLarge { size } => CompactionError::Overgrown { offset, size },
+    }
 }
 
 /// Writes what is left of a batch.
