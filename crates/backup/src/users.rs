@@ -5,7 +5,7 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use klamm_client::unstable::{alter_scram_keys, describe_scram_keys};
+use klamm_client::unstable::describe_scram_keys;
 use klamm_client::{Admin, ErrorCode};
 use klamm_protocol::extensions::AlterScramKeysRequest;
 use klamm_protocol::extensions::alter_scram_keys_request::UpsertedKeys;
@@ -99,9 +99,8 @@ impl Credential {
         let request = AlterScramKeysRequest {
             credentials: vec![self.upsertion().ok_or_else(unreadable)?],
         };
-        let results = alter_scram_keys(&admin.connection(None).await?, &request)
-            .await?
-            .results;
+        let connection = admin.connection(None).await?;
+        let results = connection.call(&request).await?.results;
 
         results
             .iter()

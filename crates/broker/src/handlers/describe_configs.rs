@@ -1,7 +1,7 @@
 //! DescribeConfigs v1–4: settings of topics, brokers, groups and client metrics, with where each comes from.
 //!
-//! It also serves the old spellings of two of Klamm's extensions. DescribeNode names a setting `klamm.node.FACT`, and
-//! gets that fact, a JSON document about the node, in pieces. DescribeScramKeys has a resource type of its own.
+//! A client that names the setting `klamm.node.FACT` of a broker gets that fact, a JSON document about the node. This
+//! lets any Kafka client read what DescribeNode returns.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,6 @@ use klamm_metadata::MetadataImage;
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_metadata::topic_name;
-use klamm_protocol::extensions::old_spellings::{describe_node, describe_scram_keys};
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
@@ -21,7 +20,6 @@ use klamm_protocol::messages::describe_configs_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use super::scram_keys;
 use crate::broker::Broker;
 use crate::limits::{CONFIG_RESOURCES_MAX, LIGHT_CONFIG_RESOURCES_MAX};
 use crate::log_level;
@@ -30,13 +28,18 @@ use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
 use crate::version::{self, VERSION_SETTING};
 
+/// Precedes the name of a fact in the name of its setting.
+const FACT_PREFIX: &str = "klamm.node.";
+/// Strings of the older versions end at 32 KiB, so a longer document is split.
+const FACT_PIECE_BYTES_MAX: usize = 30_000;
+
 /// The error code and message for a resource that cannot be described.
 type Refusal = (ErrorCode, String);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeConfigsRequest<'_> = context.decode(&mut body)?;
-    // A request that would hold up its worker begins again on the thread for heavy ones: one for many resources, for
-    // facts or for keys. The other checks limit the size of the response.
+    // A request that would hold up its worker begins again on the thread for heavy ones: one for many resources or
+    // for facts. The other checks limit the size of the response.
     context.leave_worker_if(request.resources.len() > LIGHT_CONFIG_RESOURCES_MAX)?;
     context.check_repeats(
         request
@@ -60,13 +63,6 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .iter()
             .any(|asked| named_facts(asked).next().is_some()),
     )?;
-    let keys = request
-        .resources
-        .iter()
-        .filter(|asked| describe_scram_keys::is_meant(asked))
-        .count();
-    context.check_count(keys, 1, "SCRAM key resources")?;
-    context.leave_worker_if(keys > 0)?;
 
     let mut facts_left = FACTS.len();
     let image = context.broker.image();
@@ -79,8 +75,6 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             &asked.resource_name,
         );
         let entries = match may {
-            Ok(()) if describe_scram_keys::is_meant(asked) => scram_key_entries(context, &image)
-                .map_err(|error_code| (error_code, access::reason(error_code).to_owned())),
             Ok(()) => entries(context.broker, &image, &layers, asked),
             Err(error_code) => Err((error_code, access::reason(error_code).to_owned())),
         };
@@ -192,46 +186,32 @@ fn is_named(asked: &DescribeConfigsResource<'_>, setting: &str) -> bool {
 }
 
 fn named_facts(asked: &DescribeConfigsResource<'_>) -> impl Iterator<Item = Fact> {
+    let is_node = ConfigResourceType::from_code(asked.resource_type) == ConfigResourceType::Broker
+        && !asked.resource_name.is_empty();
     FACTS
         .into_iter()
-        .filter(move |(name, _)| describe_node::is_meant(asked, name))
+        .filter(move |(name, _)| is_node && is_named(asked, &format!("{FACT_PREFIX}{name}")))
 }
 
-fn pieces(fact: &str, document: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
-    let piece = |(name, value)| {
-        config(
-            &Entry {
-                name,
-                value: Some(value),
-                ..version_entry()
+/// Splits a document into the settings `NAME`, `NAME.1`, `NAME.2` and so on.
+fn pieces(fact: &str, mut document: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
+    let mut pieces = Vec::new();
+    while !document.is_empty() {
+        let (piece, rest) = document.split_at(document.floor_char_boundary(FACT_PIECE_BYTES_MAX));
+        let entry = Entry {
+            name: match pieces.len() {
+                0 => format!("{FACT_PREFIX}{fact}"),
+                number => format!("{FACT_PREFIX}{fact}.{number}"),
             },
-            /* with_synonyms */ false,
-            /* with_documentation */ false,
-        )
-    };
-    describe_node::settings(fact, document)
-        .into_iter()
-        .map(piece)
-        .collect()
-}
-
-fn scram_key_entries(
-    context: &RequestContext<'_>,
-    image: &MetadataImage,
-) -> Result<Vec<Entry>, ErrorCode> {
-    let credentials = scram_keys::credentials(context, image)?;
-    let entry = |(name, value)| Entry {
-        name,
-        value: Some(value),
-        sensitive: true,
-        documentation: "",
-        ..version_entry()
-    };
-    Ok(credentials
-        .iter()
-        .map(describe_scram_keys::setting)
-        .map(entry)
-        .collect())
+            value: Some(piece.to_owned()),
+            ..version_entry()
+        };
+        pieces.push(config(
+            &entry, /* with_synonyms */ false, /* with_documentation */ false,
+        ));
+        document = rest;
+    }
+    pieces
 }
 
 fn version_entry() -> Entry {
@@ -351,5 +331,28 @@ fn config(
         synonyms: synonyms.collect(),
         config_type: entry.type_code(),
         documentation: with_documentation.then(|| entry.documentation.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_document_is_split_between_characters() {
+        let document = format!("x{}", "ä".repeat(30_000));
+        let pieces = pieces("events", &document);
+
+        let values = pieces.iter().filter_map(|piece| piece.value.as_deref());
+        assert_eq!(String::from_iter(values.clone()), document);
+        assert_eq!(Vec::from_iter(values.map(str::len)), [29_999, 30_000, 2]);
+        assert_eq!(
+            Vec::from_iter(pieces.iter().map(|piece| &*piece.name)),
+            [
+                "klamm.node.events",
+                "klamm.node.events.1",
+                "klamm.node.events.2"
+            ]
+        );
     }
 }

@@ -7,8 +7,6 @@ use std::collections::HashMap;
 
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::image::MetadataImage;
-use klamm_metadata::mirror_state::MirrorState;
-use klamm_protocol::extensions::old_spellings::mirror_commit;
 use klamm_protocol::messages::OffsetCommitRequest;
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use klamm_protocol::messages::offset_commit_response::{
@@ -24,14 +22,14 @@ use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 /// From this version on topics are named by id.
-const TOPIC_IDS_SINCE: i16 = 10;
+pub(super) const TOPIC_IDS_SINCE: i16 = 10;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: OffsetCommitRequest<'_> = context.decode(&mut body)?;
 
     let image = context.broker.image();
     let asked = std::mem::take(&mut request.topics);
-    // This collects all answers that are given here: for unknown, unauthorized and fenced topics.
+    // This collects all answers that are given here: for unknown and unauthorized topics.
     let mut unknown = Vec::new();
     let of_group = context.check(Operation::Read, Resource::Group(&request.group_id));
     for topic in asked {
@@ -41,12 +39,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             continue;
         }
         let (known, missing) = resolve(&image, by_id, topic);
-        if let Some(mut known) = known {
-            match check_mirror(&image, &mut known) {
-                Ok(()) => request.topics.push(known),
-                Err(error) => unknown.push(refuse_topic(&known, error)),
-            }
-        }
+        request.topics.extend(known);
         unknown.extend(missing);
     }
 
@@ -64,25 +57,6 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return group_reply::respond(context, reply);
     }
     respond_with(context, reply, unknown)
-}
-
-/// Fences an exact mirror, which copies topics and their groups' offsets from another cluster. If it has missed the
-/// promotion of its copy, its offsets would set back the groups that failed over. A mirror encodes its epoch in
-/// `committed_leader_epoch`; other clients pass.
-fn check_mirror(
-    image: &MetadataImage,
-    topic: &mut OffsetCommitRequestTopic<'_>,
-) -> Result<(), ErrorCode> {
-    for partition in &mut topic.partitions {
-        let Some(epoch) = mirror_commit::mirror_epoch(partition.committed_leader_epoch) else {
-            continue;
-        };
-        if MirrorState::of(image, &topic.name).is_none_or(|state| state.epoch != epoch) {
-            return Err(ErrorCode::FENCED_LEADER_EPOCH);
-        }
-        partition.committed_leader_epoch = -1;
-    }
-    Ok(())
 }
 
 /// Whether the client may read the topic. One that is named by an id that does not exist has no name to

@@ -1,8 +1,8 @@
 //! Produce v3–13: appends record batches. v3 is the first with batches of format v2; v13 names topics by id.
 //!
 //! The first records of a transaction wait until its coordinator knows their partition, see
-//! `produce_in_transaction`. An exact mirror's requests go to `produce_from_mirror`. A request that needs
-//! the schema registry, the disk or a long compression waits for that, see `produce_later`.
+//! `produce_in_transaction`. A request that needs the schema registry, the disk or a long compression waits for
+//! that, see `produce_later`.
 //! `produce_partition` checks and appends each partition's batch.
 //!
 //! Partitions are answered in the order in which they are asked for; one that fails does not keep the others
@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_log::Log;
-use klamm_protocol::extensions::old_spellings::mirror_write;
 use klamm_protocol::messages::produce_request::{ProduceRequest, TopicProduceData};
 use klamm_protocol::messages::produce_response::{
     NodeEndpoint, PartitionProduceResponse, ProduceResponse,
@@ -27,7 +26,6 @@ use klamm_records::BatchHeader;
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
 
-use super::produce_from_mirror;
 use super::produce_in_transaction::{self, VerificationResults};
 use super::produce_later::PendingProduce;
 use super::produce_partition::{Produce, note_refused_first_batch};
@@ -48,10 +46,6 @@ pub(super) const TOPIC_IDS_SINCE: i16 = 13;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ProduceRequest<'_> = context.decode(&mut body)?;
-    if mirror_write::is_meant(&request, context.version) {
-        return produce_from_mirror::handle_old_spelling(context, request);
-    }
-
     let may_transact = may_transact(context, &request);
     if request.transactional_id.is_some() && may_transact.is_ok() && !context.broker.is_cut_off() {
         let checks = produce_in_transaction::checks(context, &request);

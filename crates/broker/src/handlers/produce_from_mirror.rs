@@ -8,17 +8,14 @@
 //! An *exact mirror* copies a topic from another cluster with the same offsets, and the topic here is its *copy*. The
 //! topic's *mirror epoch* fences a mirror that has missed a change of the topic's role.
 
-use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_metadata::mirror_state::MirrorState;
 use klamm_protocol::extensions::mirror_write_request::PartitionWrite;
 use klamm_protocol::extensions::mirror_write_response::{PartitionResult, TopicResults};
-use klamm_protocol::extensions::old_spellings::mirror_write;
 use klamm_protocol::extensions::{MirrorWriteRequest, MirrorWriteResponse};
-use klamm_protocol::messages::ProduceRequest;
-use klamm_protocol::{Encode, ErrorCode, Reader, Records, Uuid};
+use klamm_protocol::{ErrorCode, Reader, Records, Uuid};
 use klamm_records::{BatchHeader, MirrorAction, MirrorWrite};
 use klamm_security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
@@ -67,28 +64,12 @@ struct WriteBudget {
 type WriteProgress = Result<(Arc<Partition>, WriteRemainder), ErrorCode>;
 
 pub(super) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
-    serve(context, &context.decode(&mut body)?, identity)
+    serve(context, &context.decode(&mut body)?)
 }
 
-pub(super) fn handle_old_spelling(
-    context: &RequestContext<'_>,
-    request: ProduceRequest<'_>,
-) -> HandlerResult {
-    serve(
-        context,
-        &mirror_write::read_request(request),
-        mirror_write::response,
-    )
-}
-
-/// Carries out the writes. `spell` turns the response into that of the client's request.
-fn serve<M: Encode + 'static>(
-    context: &RequestContext<'_>,
-    request: &MirrorWriteRequest<'_>,
-    spell: fn(MirrorWriteResponse) -> M,
-) -> HandlerResult {
+fn serve(context: &RequestContext<'_>, request: &MirrorWriteRequest<'_>) -> HandlerResult {
     if let Some(started) = start(context, request, Thread::of(context)) {
-        return context.respond_later(async move { Ok(spell(started.end().await)) });
+        return context.respond_later(async move { Ok(started.end().await) });
     }
 
     let moved = OffloadedRequest {
@@ -98,7 +79,7 @@ fn serve<M: Encode + 'static>(
         responder: context.responder(),
         request: request.clone().into_static(),
     };
-    Ok(Outcome::BlocksConnection(Box::pin(moved.answer(spell))))
+    Ok(Outcome::BlocksConnection(Box::pin(moved.answer())))
 }
 
 /// A request that has left its worker before any effect. Later requests of its connection wait for its appends, and
@@ -114,10 +95,7 @@ struct OffloadedRequest {
 impl OffloadedRequest {
     /// Loads the logs' indexes, and appends on a helper thread. Writes that are too much for a helper begin again on
     /// the thread for heavy requests.
-    async fn answer<M: Encode + 'static>(
-        self,
-        spell: fn(MirrorWriteResponse) -> M,
-    ) -> Result<Response, RequestError> {
+    async fn answer(self) -> Result<Response, RequestError> {
         let broker = self.broker.clone();
         let responder = self.responder;
         for topic in &self.request.topics {
@@ -139,7 +117,7 @@ impl OffloadedRequest {
         let helped = broker.environment().helped(Help::Compute, append).await;
         let (moved, started) = helped.map_err(|_| RequestError::Stopping)?;
         let Some(started) = started else {
-            let handle = move || serve(&moved.context(), &moved.request, spell);
+            let handle = move || serve(&moved.context(), &moved.request);
             return heavy::run(&broker, responder.api, responder.received_at, handle).await;
         };
 
@@ -147,7 +125,7 @@ impl OffloadedRequest {
         // commit, which many requests may be in at a time.
         moved.peer.release_hold();
         drop(moved);
-        responder.encode(&spell(started.end().await))
+        responder.encode(&started.end().await)
     }
 
     fn start_on_helper(&self) -> Option<PendingWrites> {

@@ -29,8 +29,8 @@ pub(crate) fn describe(context: &RequestContext<'_>, _: Reader<'_>) -> HandlerRe
     })
 }
 
-/// Returns all credentials to a client that may describe the cluster's settings, in either spelling.
-pub(super) fn credentials<'i>(
+/// Returns all credentials to a client that may describe the cluster's settings.
+fn credentials<'i>(
     context: &RequestContext<'_>,
     image: &'i MetadataImage,
 ) -> Result<Vec<DescribedKeys<'i>>, ErrorCode> {
@@ -51,8 +51,8 @@ pub(super) fn credentials<'i>(
     Ok(credentials.collect())
 }
 
-/// The active controller checks the right and writes the audit log. It gets the old spelling, because it may be
-/// of an older release than this node.
+/// The active controller checks the right and writes the audit log. It gets the old spelling, which is the only
+/// one that a controller of 0.4.0 accepts from a broker.
 pub(crate) fn alter(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AlterScramKeysRequest<'_> = context.decode(&mut body)?;
     let answer = forwarding::forward_request(context, &alter_scram_keys::request(&request))?;

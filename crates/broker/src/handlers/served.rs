@@ -557,12 +557,12 @@ const SERVED: &[ApiEntry] = &[
     served(
         ApiKey::MirrorCommit,
         ListenerScope::Broker,
-        handlers::respelled::commit,
+        handlers::mirror_commit::handle,
     ),
     served(
         ApiKey::ListRecordTimes,
         ListenerScope::Broker,
-        handlers::respelled::list_times,
+        handlers::list_record_times::handle,
     ),
     served(
         ApiKey::HoldCommits,

@@ -1,6 +1,6 @@
 //! Asks the partitions' leaders how far the groups that are coordinated here are behind, at each scrape.
 //!
-//! ListOffsets tells the ends, and ListRecordTimes the times. A leader that is Apache Kafka refuses the second, and
+//! ListOffsets tells the ends, and ListRecordTimes the times. A leader that is Apache Kafka lacks the second, and
 //! its partitions have no lag in seconds.
 //!
 //! [`LagQuery::new`] and [`LagResults::fill`] visit every committed offset, so they run on a helper thread.
@@ -13,10 +13,10 @@ use futures_util::future::join_all;
 use klamm_metadata::MetadataImage;
 use klamm_net::peer::PeerError;
 use klamm_protocol::extensions::list_record_times_request::{PartitionOffset, TopicOffsets};
-use klamm_protocol::extensions::old_spellings::list_record_times;
+use klamm_protocol::extensions::list_record_times_response::{PartitionTime, TopicTimes};
 use klamm_protocol::extensions::{ListRecordTimesRequest, ListRecordTimesResponse};
-use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use klamm_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::time::Instant;
 
 use super::groups::OffsetSample;
@@ -224,21 +224,34 @@ async fn call(
     round: &Round,
     deadline: Instant,
 ) -> Result<ListRecordTimesResponse<'static>, PeerError> {
-    let left = || deadline.saturating_duration_since(Instant::now());
-    let list_offsets = if round.values().all(|asked| *asked == LATEST) {
-        ends_request(round)
+    let left = deadline.saturating_duration_since(Instant::now());
+    let peers = replicas.peers();
+    if round.values().all(|asked| *asked == LATEST) {
+        let ends = peers.call(host, port, &ends_request(round), left).await?;
+        Ok(as_times(ends))
     } else {
-        let request = times_request(round);
-        match replicas.peers().call(host, port, &request, left()).await {
-            Err(PeerError::Unsupported { .. }) => list_record_times::request(&request),
-            answered => return answered,
+        peers.call(host, port, &times_request(round), left).await
+    }
+}
+
+/// Gives the ends the form of the times, so that one loop reads both.
+fn as_times(ends: ListOffsetsResponse<'_>) -> ListRecordTimesResponse<'_> {
+    let topics = ends.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|end| PartitionTime {
+            index: end.partition_index,
+            error_code: end.error_code,
+            offset: end.offset,
+            timestamp: end.timestamp,
+        });
+        TopicTimes {
+            partitions: partitions.collect(),
+            name: topic.name,
         }
-    };
-    replicas
-        .peers()
-        .call(host, port, &list_offsets, left())
-        .await
-        .map(list_record_times::read_response)
+    });
+    ListRecordTimesResponse {
+        throttle_time_ms: ends.throttle_time_ms,
+        topics: topics.collect(),
+    }
 }
 
 fn times_request(round: &Round) -> ListRecordTimesRequest<'static> {

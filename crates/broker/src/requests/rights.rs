@@ -2,14 +2,26 @@
 
 use std::sync::Arc;
 
-use klamm_protocol::extensions::old_spellings::audited_as;
-use klamm_protocol::{ErrorCode, Uuid};
+use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 use klamm_security::acl::Operation;
 
 use super::RequestContext;
 use crate::replicas::partition::Partition;
 use crate::security::authorization::Resource;
 use crate::security::client_quotas::{Account, Mutations, Quota};
+
+/// Returns the API that the audit log names for a request. An extension that does the job of one of Kafka's requests
+/// gets that name, so that rules on the audit log cover both.
+fn audited_as(api: ApiKey) -> ApiKey {
+    match api {
+        ApiKey::MirrorWrite => ApiKey::Produce,
+        ApiKey::MirrorCommit => ApiKey::OffsetCommit,
+        ApiKey::ListRecordTimes => ApiKey::ListOffsets,
+        ApiKey::DescribeNode | ApiKey::DescribeScramKeys => ApiKey::DescribeConfigs,
+        ApiKey::AlterScramKeys => ApiKey::AlterUserScramCredentials,
+        other => other,
+    }
+}
 
 impl RequestContext<'_> {
     /// Whether the client may do this. The decision goes to the audit log.

@@ -10,13 +10,13 @@ use klamm_broker::environment::TaskThread;
 use klamm_harness::in_process::{Node, requests};
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_net::{Outbound, Stream};
+use klamm_protocol::extensions::list_record_times_request::{PartitionOffset, TopicOffsets};
+use klamm_protocol::extensions::{ListRecordTimesRequest, ListRecordTimesResponse};
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use klamm_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, GetTelemetrySubscriptionsRequest,
-    GetTelemetrySubscriptionsResponse, ListOffsetsRequest, ListOffsetsResponse,
-    PushTelemetryRequest, PushTelemetryResponse,
+    GetTelemetrySubscriptionsResponse, PushTelemetryRequest, PushTelemetryResponse,
 };
 use klamm_protocol::{Decode, ErrorCode, Reader, Request, Writer, frame};
 
@@ -381,25 +381,13 @@ async fn facts_are_shown_only_by_name_and_lag_has_its_time() {
         ["ANONYMOUS", "test", "words"]
     );
     for (offset, expected) in [(1, (0, 1_700_000_000_000)), (3, (-1, -1))] {
-        let asked = ListOffsetsPartition {
-            timestamp: i64::MIN + offset,
-            ..Default::default()
-        };
-        let topics = vec![ListOffsetsTopic {
+        let topics = vec![TopicOffsets {
             name: "words".into(),
-            partitions: vec![asked],
+            partitions: vec![PartitionOffset { index: 0, offset }],
         }];
-        let answer = call(
-            &mut stream,
-            &ListOffsetsRequest {
-                replica_id: -1,
-                topics,
-                ..Default::default()
-            },
-            2,
-        )
-        .await;
-        let response = ListOffsetsResponse::decode(&mut Reader::new(&answer[4..]), 2).unwrap();
+        let answer = call(&mut stream, &ListRecordTimesRequest { topics }, 0).await;
+        // The header has a correlation id and no tagged fields.
+        let response = ListRecordTimesResponse::decode(&mut Reader::new(&answer[5..]), 0).unwrap();
         let found = &response.topics[0].partitions[0];
         assert_eq!(
             (found.error_code, (found.offset, found.timestamp)),

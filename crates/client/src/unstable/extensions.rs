@@ -1,9 +1,8 @@
-//! Klamm's own requests, in the old spelling for a node that does not offer them.
+//! Klamm's own requests, and what they return from a node that does not offer them, such as Apache Kafka's.
 
 use klamm_protocol::extensions::{
-    AlterCopiesRequest, AlterScramKeysRequest, AlterScramKeysResponse, DescribeNodeRequest,
-    DescribeNodeResponse, DescribeScramKeysRequest, DescribeScramKeysResponse, HoldCommitsRequest,
-    MirrorCommitRequest, MirrorCommitResponse, old_spellings,
+    AlterCopiesRequest, DescribeNodeRequest, DescribeNodeResponse, DescribeScramKeysRequest,
+    DescribeScramKeysResponse, HoldCommitsRequest,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
@@ -14,60 +13,29 @@ pub fn offers(node: &BrokerConnection, api: ApiKey) -> bool {
     node.0.version_of(api).is_ok()
 }
 
-/// Commits offsets of copies at the group's coordinator.
-pub async fn mirror_commit(
-    coordinator: &BrokerConnection,
-    request: &MirrorCommitRequest<'_>,
-) -> Result<MirrorCommitResponse, RequestError> {
-    if offers(coordinator, ApiKey::MirrorCommit) {
-        return coordinator.call(request).await;
-    }
-    let old = old_spellings::mirror_commit::request(request);
-    coordinator
-        .call(&old)
-        .await
-        .map(old_spellings::mirror_commit::read_response)
-}
-
-/// Asks a node for one of its facts. Apache Kafka answers with an empty document.
+/// Asks a node for one of its facts. A node that does not offer the request has an empty document.
 pub async fn describe_node(
     node: &BrokerConnection,
     request: &DescribeNodeRequest<'_>,
 ) -> Result<DescribeNodeResponse<'static>, RequestError> {
-    if offers(node, ApiKey::DescribeNode) {
-        return node.call(request).await;
+    if !offers(node, ApiKey::DescribeNode) {
+        return Ok(DescribeNodeResponse::default());
     }
-    let old = old_spellings::describe_node::request(request);
-    node.call(&old)
-        .await
-        .map(old_spellings::describe_node::read_response)
+    node.call(request).await
 }
 
-/// Asks for the stored keys of all SCRAM users. Apache Kafka refuses.
+/// Asks for the stored keys of all SCRAM users. A node that does not offer the request answers
+/// `UNSUPPORTED_VERSION`.
 pub async fn describe_scram_keys(
     node: &BrokerConnection,
 ) -> Result<DescribeScramKeysResponse<'static>, RequestError> {
-    if offers(node, ApiKey::DescribeScramKeys) {
-        return node.call(&DescribeScramKeysRequest::default()).await;
+    if !offers(node, ApiKey::DescribeScramKeys) {
+        return Ok(DescribeScramKeysResponse {
+            error_code: ErrorCode::UNSUPPORTED_VERSION,
+            ..DescribeScramKeysResponse::default()
+        });
     }
-    let old = old_spellings::describe_scram_keys::request();
-    node.call(&old)
-        .await
-        .map(old_spellings::describe_scram_keys::read_response)
-}
-
-/// Stores the keys of SCRAM users. Apache Kafka refuses.
-pub async fn alter_scram_keys(
-    node: &BrokerConnection,
-    request: &AlterScramKeysRequest<'_>,
-) -> Result<AlterScramKeysResponse<'static>, RequestError> {
-    if offers(node, ApiKey::AlterScramKeys) {
-        return node.call(request).await;
-    }
-    let old = old_spellings::alter_scram_keys::request(request);
-    node.call(&old)
-        .await
-        .map(old_spellings::alter_scram_keys::read_response)
+    node.call(&DescribeScramKeysRequest::default()).await
 }
 
 /// Asks a broker to delay the commits of its transactions for at most this long; 0 ends the delay. A node that does

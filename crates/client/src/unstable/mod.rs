@@ -15,8 +15,7 @@ mod streams;
 pub use self::bounds::{Bound, LedPartition, list_bounds, list_ranges};
 pub use self::committed::Committed;
 pub use self::extensions::{
-    alter_copies, alter_scram_keys, describe_node, describe_scram_keys, hold_commits,
-    mirror_commit, offers,
+    alter_copies, describe_node, describe_scram_keys, hold_commits, offers,
 };
 pub use self::fetch::{
     AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, ReadError, fetch_one,

@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use klamm_protocol::extensions::MirrorWriteRequest;
 use klamm_protocol::extensions::mirror_write_request::{PartitionWrite, TopicWrites};
-use klamm_protocol::extensions::old_spellings::mirror_write;
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use klamm_protocol::{ApiKey, ErrorCode, Records, Uuid};
+use klamm_protocol::{ErrorCode, Records, Uuid};
 
-use super::offers;
 use crate::{BrokerConnection, RequestError, SentRequest, TopicPartition};
 
 /// A smaller write is copied into its request, which costs less than a system call of its own.
@@ -33,7 +31,6 @@ pub struct Write {
 pub struct SentWrites {
     request: SentRequest,
     count: usize,
-    is_old_spelling: bool,
 }
 
 /// Appends one batch, and waits until it is committed. The inner error is the leader's refusal.
@@ -72,7 +69,7 @@ pub async fn produce(
 }
 
 /// Sends writes behind all that were sent on this connection before. The leader waits at most `timeout_ms` for
-/// its followers. Apache Kafka refuses them.
+/// its followers. Apache Kafka does not support the request.
 pub async fn send_mirror_writes(
     leader: &BrokerConnection,
     writes: Vec<Write>,
@@ -112,34 +109,18 @@ pub async fn send_mirror_writes(
         }
     }
 
-    // An older Klamm broker lacks this API, and takes the writes as a Produce request with a special `acks`.
-    let is_old_spelling = !offers(leader, ApiKey::MirrorWrite);
     let response_buffer = Vec::new();
-    let request = if is_old_spelling {
-        leader
-            .send_with(&mirror_write::request(request), external, response_buffer)
-            .await?
-    } else {
-        leader
-            .send_with(&request, external, response_buffer)
-            .await?
-    };
-    Ok(SentWrites {
-        request,
-        count,
-        is_old_spelling,
-    })
+    let request = leader
+        .send_with(&request, external, response_buffer)
+        .await?;
+    Ok(SentWrites { request, count })
 }
 
 impl SentWrites {
     /// Returns each write's outcome in their order: the offsets from the log start to the committed log end.
     pub async fn outcomes(self) -> Result<Vec<Result<Range<i64>, ErrorCode>>, RequestError> {
         let frame = self.request.response().await?;
-        let response = if self.is_old_spelling {
-            mirror_write::read_response(frame.decode::<ProduceRequest<'_>>()?)
-        } else {
-            frame.decode::<MirrorWriteRequest<'_>>()?
-        };
+        let response = frame.decode::<MirrorWriteRequest<'_>>()?;
 
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut outcomes: Vec<_> = results

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_client::unstable::mirror_commit;
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_metadata::mirror_progress::GROUP_PREFIX;
 use klamm_protocol::ErrorCode;
@@ -189,9 +188,7 @@ impl Site {
         };
 
         let connection = self.connection(Some(coordinator)).await?;
-        let response = mirror_commit(&connection, &request)
-            .await
-            .context(self.name())?;
+        let response = connection.call(&request).await.context(self.name())?;
         let mut codes = response
             .topics
             .iter()

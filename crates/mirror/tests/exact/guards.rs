@@ -6,7 +6,8 @@ use klamm_client::unstable::{Write, send_mirror_writes};
 use klamm_client::*;
 use klamm_harness::waiting::{becomes, until_async};
 use klamm_metadata::mirror_state::MIRROR_STATE;
-use klamm_protocol::extensions::old_spellings::mirror_commit;
+use klamm_protocol::extensions::MirrorCommitRequest;
+use klamm_protocol::extensions::mirror_commit_request::{PartitionOffset, TopicOffsets};
 use klamm_records::{BatchBuilder, MirrorAction, MirrorWrite, NewRecord};
 
 use crate::exact::clusters::*;
@@ -104,15 +105,24 @@ async fn a_copy_refuses_producers_and_stale_mirrors() {
     forward(&a, &b).promote(PLANNED).await.unwrap();
     assert_eq!(append(&b, 1, 2, 2).await, ErrorCode::FENCED_LEADER_EPOCH);
     assert_eq!(append(&b, 3, 2, 2).await, ErrorCode::POLICY_VIOLATION);
-    b.create("u", &[], "a").await;
-    let stale = GroupOffset {
-        leader_epoch: Some(mirror_commit::leader_epoch(1)),
-        ..GroupOffset::new(0)
+
+    // The group's coordinator has to be loaded.
+    b.admin.list_group_offsets("g", None).await.unwrap();
+    let described = b.admin.describe_topics(["t"]).await.unwrap().remove(0).1;
+    let stale = MirrorCommitRequest {
+        group_id: "g".into(),
+        topics: vec![TopicOffsets {
+            topic_id: described.unwrap().id,
+            partitions: vec![PartitionOffset {
+                mirror_epoch: 1,
+                ..Default::default()
+            }],
+        }],
     };
-    let offsets = BTreeMap::from([(first("t"), stale), (first("u"), GroupOffset::new(0))]);
-    let committed = BTreeMap::from_iter(b.admin.alter_group_offsets("g", &offsets).await.unwrap());
+    let node = b.admin.connection(None).await.unwrap();
+    let committed = node.call(&stale).await.unwrap();
     assert_eq!(
-        committed[&first("t")].clone().unwrap_err().code,
+        committed.topics[0].partitions[0].error_code,
         ErrorCode::FENCED_LEADER_EPOCH
     );
 }

@@ -2,6 +2,6 @@
 
 mod clusters;
 mod copying;
+mod extensions;
 mod failing_over;
 mod guards;
-mod spellings;

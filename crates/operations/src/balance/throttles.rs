@@ -4,8 +4,8 @@
 //! The setting [`OWN_RATES`] names its rates, and is written in one change with them. Entries and rates of users
 //! are left as they are.
 //!
-//! Apache Kafka and Klamm 75f4ba5 cannot show that setting, and a balancer of 75f4ba5 does not write it. There the
-//! old spelling decides, which is the ending of a rate.
+//! Apache Kafka cannot show that setting, and rates that a balancer of 75f4ba5 has left behind lack it. There the
+//! ending of a rate decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

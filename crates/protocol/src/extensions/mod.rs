@@ -23,8 +23,7 @@
 //! | [`EndShareWaitsRequest`] | ends the back-off of records at their partition's leader | Read on the group and the topic |
 //!
 //! A node offers them in ApiVersions, but only to a client whose software is named [`SOFTWARE_NAME`]. So other
-//! clients, tools and nodes get the answer that Apache Kafka gives. A client that is offered no extension uses
-//! the [`old_spellings`], and a node serves both.
+//! clients, tools and nodes get the answer that Apache Kafka gives.
 //!
 //! Every response begins with its throttle time.
 

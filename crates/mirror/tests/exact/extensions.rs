@@ -1,10 +1,9 @@
-//! Klamm's extensions are offered only to its own clients, and mean the same as their old spellings.
+//! Klamm's extensions are offered only to its own clients, and need permissions.
 
 use klamm_client::*;
 use klamm_harness::waiting::becomes;
 use klamm_protocol::ApiKey;
 use klamm_protocol::extensions::alter_scram_keys_request::UpsertedKeys;
-use klamm_protocol::extensions::old_spellings as old;
 use klamm_protocol::extensions::*;
 use klamm_protocol::messages::ApiVersionsRequest;
 use klamm_records::{MirrorAction, MirrorWrite};
@@ -18,18 +17,6 @@ const SECURED: [(&str, &str); 2] = [
     ),
     ("allow.everyone.if.no.acl.found", "true"),
 ];
-
-/// Sends a request in both spellings, and returns the response if both give the same.
-macro_rules! in_both_spellings {
-    ($node:expr, $request:expr, $module:ident, $old_request:expr) => {{
-        let declared = $node.call(&$request).await.unwrap();
-        assert_eq!(
-            old::$module::read_response($node.call(&$old_request).await.unwrap()),
-            declared
-        );
-        declared
-    }};
-}
 
 #[tokio::test]
 async fn only_klamms_clients_are_offered_the_extensions() {
@@ -71,7 +58,7 @@ async fn only_klamms_clients_are_offered_the_extensions() {
 }
 
 #[tokio::test]
-async fn both_spellings_have_the_same_answers_and_need_the_same_rights() {
+async fn the_extensions_are_served_only_with_their_permissions() {
     let (a, b) = (Site::start(1, &[]), Site::start(1, &SECURED));
     a.create("t", &[], "a").await;
     mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
@@ -150,47 +137,26 @@ async fn both_spellings_have_the_same_answers_and_need_the_same_rights() {
     };
     let describe = DescribeScramKeysRequest::default();
 
-    let written = in_both_spellings!(
-        node,
-        write,
-        mirror_write,
-        old::mirror_write::request(write.clone())
-    );
+    let written = node.call(&write).await.unwrap();
     assert_eq!(written.topics[0].partitions[0].log_end_offset, 1);
-    for (epoch, code) in [(1, ErrorCode::NONE), (2, ErrorCode::FENCED_LEADER_EPOCH)] {
-        let answer = in_both_spellings!(
-            node,
-            commit(epoch),
-            mirror_commit,
-            old::mirror_commit::request(&commit(epoch))
-        );
+    for (epoch, code) in [
+        (1, ErrorCode::NONE),
+        (2, ErrorCode::FENCED_LEADER_EPOCH),
+        (-1, ErrorCode::FENCED_LEADER_EPOCH),
+    ] {
+        let answer = node.call(&commit(epoch)).await.unwrap();
         assert_eq!(answer.topics[0].partitions[0].error_code, code);
     }
-    let found = in_both_spellings!(
-        node,
-        times,
-        list_record_times,
-        old::list_record_times::request(&times)
-    );
+    let found = node.call(&times).await.unwrap();
     assert!(found.topics[0].partitions[0].timestamp > 0, "{found:?}");
     assert!(node.call(&events).await.unwrap().document.starts_with(b"["));
-    let altered = in_both_spellings!(
-        node,
-        alter,
-        alter_scram_keys,
-        old::alter_scram_keys::request(&alter)
-    );
+    let altered = node.call(&alter).await.unwrap();
     assert_eq!(altered.results[0].error_code, ErrorCode::NONE);
     becomes(1, async || {
         node.call(&describe).await.unwrap().credentials.len()
     })
     .await;
-    let stored = in_both_spellings!(
-        node,
-        describe,
-        describe_scram_keys,
-        old::describe_scram_keys::request()
-    );
+    let stored = node.call(&describe).await.unwrap();
     assert_eq!(
         [
             &*stored.credentials[0].stored_key,
@@ -223,45 +189,15 @@ async fn both_spellings_have_the_same_answers_and_need_the_same_rights() {
         node.call(&events).await.unwrap().error_code
     })
     .await;
-    let written = in_both_spellings!(
-        node,
-        write,
-        mirror_write,
-        old::mirror_write::request(write.clone())
-    );
-    let committed = in_both_spellings!(
-        node,
-        commit(1),
-        mirror_commit,
-        old::mirror_commit::request(&commit(1))
-    );
-    let found = in_both_spellings!(
-        node,
-        times,
-        list_record_times,
-        old::list_record_times::request(&times)
-    );
+    let written = node.call(&write).await.unwrap();
+    let committed = node.call(&commit(1)).await.unwrap();
+    let found = node.call(&times).await.unwrap();
     assert_eq!(written.topics[0].partitions[0].error_code, of_topic);
     assert_eq!(committed.topics[0].partitions[0].error_code, of_topic);
     assert_eq!(found.topics[0].partitions[0].error_code, of_topic);
-    let described = in_both_spellings!(
-        node,
-        events,
-        describe_node,
-        old::describe_node::request(&events)
-    );
-    let altered = in_both_spellings!(
-        node,
-        alter,
-        alter_scram_keys,
-        old::alter_scram_keys::request(&alter)
-    );
-    let stored = in_both_spellings!(
-        node,
-        describe,
-        describe_scram_keys,
-        old::describe_scram_keys::request()
-    );
+    let described = node.call(&events).await.unwrap();
+    let altered = node.call(&alter).await.unwrap();
+    let stored = node.call(&describe).await.unwrap();
     assert_eq!(
         [
             described.error_code,
