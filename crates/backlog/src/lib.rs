@@ -1,9 +1,8 @@
 //! The records that groups, schedulers and table sinks have yet to process, by offset and by time.
 //!
 //! This is the lower layer of `klamm-operations`. It is a separate crate so that the scheduler, the
-//! Iceberg sink and the record reader compile without waiting for the rest. Applications use the
-//! re-exports in `klamm-operations`, which are a released interface. Hidden items and modules that
-//! are not re-exported may change.
+//! Iceberg sink and the record reader compile without waiting for the rest. Both crates are
+//! internal to Klamm.
 
 pub mod age;
 pub mod dead_letters;

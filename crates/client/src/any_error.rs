@@ -187,8 +187,8 @@ pub fn of_code(code: ErrorCode) -> ErrorKind {
 
 fn of_connect(error: &ConnectError) -> ErrorKind {
     match error {
-        _ if error.is_authentication() => ErrorKind::Authentication,
-        _ if error.is_runtime_ended() => ErrorKind::Closed,
+        ConnectError::Authentication { .. } => ErrorKind::Authentication,
+        ConnectError::RuntimeEnded { .. } => ErrorKind::Closed,
         ConnectError::Negotiation { .. } => ErrorKind::Unsupported,
         _ => ErrorKind::Unavailable,
     }

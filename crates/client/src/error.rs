@@ -33,14 +33,33 @@ impl fmt::Display for BrokerName {
 
 /// Why there is no connection to a broker.
 #[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConnectError {
-    /// The socket could not be opened or secured; see [`ConnectError::is_authentication`].
+    /// The socket could not be opened, or the credentials could not be fetched.
     #[error("cannot connect to {broker}: {source}")]
     Dial {
         /// The broker.
         broker: BrokerName,
         /// The system's answer.
         source: Arc<std::io::Error>,
+    },
+    /// Either side refused a certificate or a login, or the settings for them cannot be used. No retry can fix that.
+    #[error("cannot connect to {broker}: {reason}")]
+    Authentication {
+        /// The broker.
+        broker: BrokerName,
+        /// What went wrong.
+        reason: String,
+        /// The message with which the broker refused a SASL login, unchanged.
+        sasl_message: Option<String>,
+    },
+    /// The client's task is gone.
+    #[error(
+        "cannot connect to {broker}: the tokio runtime on which this client was created has shut down"
+    )]
+    RuntimeEnded {
+        /// A bootstrap server.
+        broker: BrokerName,
     },
     /// The broker did not answer in time.
     #[error("cannot connect to {broker} within {after_ms} ms")]
@@ -75,69 +94,17 @@ pub enum ConnectError {
     },
 }
 
-/// The source of a [`ConnectError::Dial`] that no retry can fix. A variant of its own would break
-/// exhaustive matches of users.
-#[derive(Debug, thiserror::Error)]
-#[error("{reason}")]
-struct AuthenticationFailure {
-    reason: String,
-    sasl_message: Option<String>,
-}
-
-/// The source of a [`ConnectError::Dial`] of a client whose task is gone.
-#[derive(Debug, thiserror::Error)]
-#[error("the tokio runtime on which this client was created has shut down")]
-struct RuntimeEnded;
-
 impl ConnectError {
-    pub(crate) fn runtime_ended(broker: BrokerName) -> Self {
-        Self::Dial {
-            broker,
-            source: Arc::new(std::io::Error::other(RuntimeEnded)),
-        }
-    }
-
-    pub(crate) fn is_runtime_ended(&self) -> bool {
-        let Self::Dial { source, .. } = self else {
-            return false;
-        };
-        source
-            .get_ref()
-            .is_some_and(|inner| inner.is::<RuntimeEnded>())
-    }
-
-    /// Returns whether a certificate or a login was refused by either side, or the settings for them cannot
-    /// be used.
+    /// Returns whether this is [`ConnectError::Authentication`].
     pub fn is_authentication(&self) -> bool {
-        self.authentication_failure().is_some()
+        matches!(self, Self::Authentication { .. })
     }
 
     /// Returns the message with which the broker refused a SASL login, unchanged.
-    #[doc(hidden)]
     pub fn sasl_message(&self) -> Option<&str> {
-        self.authentication_failure()?.sasl_message.as_deref()
-    }
-
-    fn authentication_failure(&self) -> Option<&AuthenticationFailure> {
-        let Self::Dial { source, .. } = self else {
-            return None;
-        };
-        source.get_ref()?.downcast_ref()
-    }
-
-    pub(crate) fn authentication(
-        broker: BrokerName,
-        reason: String,
-        sasl_message: Option<String>,
-    ) -> Self {
-        let failure = AuthenticationFailure {
-            reason,
-            sasl_message,
-        };
-        let source = std::io::Error::new(std::io::ErrorKind::PermissionDenied, failure);
-        Self::Dial {
-            broker,
-            source: Arc::new(source),
+        match self {
+            Self::Authentication { sasl_message, .. } => sasl_message.as_deref(),
+            _ => None,
         }
     }
 }
@@ -215,8 +182,12 @@ impl RequestError {
     /// Returns whether the same request may succeed later, perhaps with another broker.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Connect(ConnectError::Negotiation { .. }) => false,
-            Self::Connect(error) => !error.is_authentication() && !error.is_runtime_ended(),
+            Self::Connect(
+                ConnectError::Negotiation { .. }
+                | ConnectError::Authentication { .. }
+                | ConnectError::RuntimeEnded { .. },
+            ) => false,
+            Self::Connect(_) => true,
             Self::Disconnected { .. } | Self::TimedOut { .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::Unsupported { .. } | Self::Encode { .. } | Self::Decode { .. } => false,

@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn an_outage_is_no_missing_right_whatever_the_broker_is_called() {
         let reason = "cannot connect to CLUSTER_AUTHORIZATION_FAILED:9092 within 10 ms".to_owned();
-        let problem = Problem::from(DeliveryError::NoProducerId { reason });
+        let problem = Problem::from(DeliveryError::NoProducerId { reason, code: None });
 
         assert_eq!(problem.status, StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(problem.denied, None);

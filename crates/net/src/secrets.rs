@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use crate::setting_error::SettingError;
@@ -29,8 +28,7 @@ pub struct Secrets(Arc<Source>);
 
 struct Source {
     initial: Values,
-    /// `SecuritySettings` was released as unwind safe, and a function does not say whether it is.
-    read: AssertUnwindSafe<Box<Read>>,
+    read: Box<Read>,
 }
 
 impl Secrets {
@@ -39,7 +37,7 @@ impl Secrets {
         initial: Values,
         read: impl Fn() -> Result<Values, SettingError> + Send + Sync + 'static,
     ) -> Self {
-        let read = AssertUnwindSafe(Box::new(read) as Box<Read>);
+        let read = Box::new(read);
         Self(Arc::new(Source { initial, read }))
     }
 
@@ -82,7 +80,7 @@ impl Secrets {
     }
 
     pub(crate) fn read(&self) -> Result<Values, SettingError> {
-        (self.0.read.0)()
+        (self.0.read)()
     }
 }
 

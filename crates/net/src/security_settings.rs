@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -13,10 +12,7 @@ use crate::setting_error::SettingError;
 /// Names and values of security settings. `{:?}` prints only the names, since values include passwords and
 /// keys.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct SecuritySettings(Parts);
-
-#[derive(Clone, Default, PartialEq, Eq)]
-struct Parts {
+pub struct SecuritySettings {
     texts: BTreeMap<String, String>,
     token: Option<HeldToken>,
     provider: Option<TokenProvider>,
@@ -27,18 +23,13 @@ struct Parts {
 /// Returns an OAuth token, or why there is none.
 type ProvideToken = Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
 
-/// Only clones are equal. The settings were released as unwind safe, and a function does not say whether it is.
-struct TokenProvider(AssertUnwindSafe<ProvideToken>);
-
-impl Clone for TokenProvider {
-    fn clone(&self) -> Self {
-        Self(AssertUnwindSafe(Arc::clone(&self.0.0)))
-    }
-}
+/// Only clones are equal.
+#[derive(Clone)]
+struct TokenProvider(ProvideToken);
 
 impl PartialEq for TokenProvider {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0.0, &other.0.0)
+        Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
@@ -52,10 +43,8 @@ pub struct HeldToken(Arc<RwLock<String>>);
 impl SecuritySettings {
     /// Sets a value.
     pub fn set(&mut self, name: &str, value: &str) {
-        self.0.followed.remove(name);
-        self.0
-            .texts
-            .insert(name.to_owned(), value.trim().to_owned());
+        self.followed.remove(name);
+        self.texts.insert(name.to_owned(), value.trim().to_owned());
     }
 
     /// Makes the settings that came from `secrets` follow their rotation. Their names have `prefix` there. A setting
@@ -67,7 +56,7 @@ impl SecuritySettings {
                 && self.get_even_empty(name) == Some(value.trim())
             {
                 let source = (secrets.clone(), source_name.clone());
-                self.0.followed.insert(name.to_owned(), source);
+                self.followed.insert(name.to_owned(), source);
             }
         }
     }
@@ -79,7 +68,7 @@ impl SecuritySettings {
     #[doc(hidden)]
     pub fn current(&self) -> Result<Self, SettingError> {
         let mut current = self.clone();
-        for (name, (secrets, source_name)) in &self.0.followed {
+        for (name, (secrets, source_name)) in &self.followed {
             let values = secrets.read()?;
             if let Some(value) = values.get(source_name) {
                 current.set(name, value);
@@ -91,34 +80,33 @@ impl SecuritySettings {
     /// Returns whether any setting is followed.
     #[doc(hidden)]
     pub fn can_rotate(&self) -> bool {
-        !self.0.followed.is_empty()
+        !self.followed.is_empty()
     }
 
     /// Makes OAUTHBEARER log in with this token, whatever source the texts name.
     #[doc(hidden)]
     pub fn hold_token(&mut self, token: HeldToken) {
-        self.0.token = Some(token);
+        self.token = Some(token);
     }
 
     /// Returns the token of [`Self::hold_token`].
     #[doc(hidden)]
     pub fn held_token(&self) -> Option<&HeldToken> {
-        self.0.token.as_ref()
+        self.token.as_ref()
     }
 
     /// Makes OAUTHBEARER ask this function for the token of each login, whatever source the texts name.
     #[doc(hidden)]
     pub fn set_token_provider(&mut self, provider: ProvideToken) {
-        self.0.provider = Some(TokenProvider(AssertUnwindSafe(provider)));
+        self.provider = Some(TokenProvider(provider));
     }
 
     /// Returns the function of [`Self::set_token_provider`].
     #[doc(hidden)]
     pub fn token_provider(&self) -> Option<ProvideToken> {
-        self.0
-            .provider
+        self.provider
             .as_ref()
-            .map(|provider| Arc::clone(&provider.0.0))
+            .map(|provider| Arc::clone(&provider.0))
     }
 
     /// Returns a value; `None` if it is unset or empty.
@@ -128,7 +116,7 @@ impl SecuritySettings {
 
     /// Returns a value; `None` if it is unset.
     pub fn get_even_empty(&self, name: &str) -> Option<&str> {
-        self.0.texts.get(name).map(String::as_str)
+        self.texts.get(name).map(String::as_str)
     }
 
     /// Returns the items of a value that is a comma-separated list.
@@ -171,7 +159,7 @@ impl<N: AsRef<str>, V: AsRef<str>> FromIterator<(N, V)> for SecuritySettings {
 
 impl fmt::Debug for SecuritySettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.texts.keys()).finish()
+        f.debug_set().entries(self.texts.keys()).finish()
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Plans are pure functions. Functions that ask or change a cluster take an [`Admin`](klamm_client::Admin)
 //! and return an [`Operation`]. The command line and the console only parse, call this crate and show.
+//! It is internal to Klamm, so any release may change it.
 //!
 //! ```no_run
 //! # async fn check(admin: &klamm_client::Admin) -> Result<(), klamm_operations::Error> {

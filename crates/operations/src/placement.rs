@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-pub use klamm_backlog::error::TooFewBrokers;
+use klamm_backlog::error::TooFewBrokers;
 use klamm_client::{ClusterDescription, TopicPartition};
 
 use crate::Error;

@@ -82,20 +82,6 @@ impl From<RequestError> for Failure {
     }
 }
 
-/// Returns a better line for an address that answers in HTTP. `None` for any other line.
-///
-/// A client reads the letters `HTTP` as the size of a frame, and its released error has only a text for that.
-pub(super) fn for_other_protocol(line: &str) -> Option<String> {
-    let (address, reason) = line.split_once(" does not agree on a protocol version: ")?;
-    let size = i32::from_be_bytes(*b"HTTP").to_string();
-    reason.contains(&size).then(|| {
-        format!(
-            "{address} answers in HTTP, like a console, a registry or a Connect worker; \
-             --bootstrap-server needs a broker's port, which is usually 9092"
-        )
-    })
-}
-
 /// Returns the broker's reason for a refusal, with advice if there is any.
 pub(crate) fn explain(refusal: &Refusal) -> String {
     match (advice(refusal.code), refusal.code) {

@@ -5,7 +5,7 @@ use std::io;
 
 use crate::logging;
 use crate::terminal::printable::printable_lines;
-use crate::terminal::{advice, rights};
+use crate::terminal::rights;
 
 /// The end of a command that failed.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl Display for Failure {
 
 /// Prints a line on standard error.
 pub(crate) fn note(text: &str) {
-    let text = advice::for_other_protocol(text).unwrap_or_else(|| rights::named_in(text));
+    let text = rights::named_in(text);
     logging::write_notice(&printable_lines(&text));
 }
 

@@ -26,8 +26,11 @@ impl Outage {
     /// Notes what every known address has answered. Silence is no refusal.
     pub(super) fn note(&self, answers: Vec<ConnectError>) {
         let mut refused = self.0.lock();
-        // A dial that timed out still waits for the look-up of its name.
-        let is_refusal = |answer: &ConnectError| matches!(answer, ConnectError::Dial { source, .. } if source.kind() != ErrorKind::TimedOut);
+        let is_refusal = |answer: &ConnectError| match answer {
+            // A dial that timed out still waits for the look-up of its name.
+            ConnectError::Dial { source, .. } => source.kind() != ErrorKind::TimedOut,
+            other => other.is_authentication(),
+        };
         if !answers.iter().all(is_refusal) {
             *refused = None;
         } else if refused.is_none() {

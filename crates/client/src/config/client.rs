@@ -17,6 +17,8 @@ pub struct ClientConfig {
     pub bootstrap_controllers: Vec<(String, u16)>,
     /// `client.id`: the name that appears in the broker's logs and quotas.
     pub client_id: String,
+    /// `client.rack`: the rack or zone in which the client runs.
+    pub rack: Option<String>,
     /// `request.timeout.ms`: how long one request may take before its connection is given up.
     pub request_timeout_ms: u64,
     /// `default.api.timeout.ms`: how long one call may take with all its retries.
@@ -48,6 +50,7 @@ impl Default for ClientConfig {
             bootstrap_servers: Vec::new(),
             bootstrap_controllers: Vec::new(),
             client_id: "klamm".to_owned(),
+            rack: None,
             request_timeout_ms: 30_000,
             default_api_timeout_ms: 60_000,
             metadata_max_age_ms: 300_000,
@@ -90,6 +93,11 @@ impl ClientConfig {
             let token = provider();
             Box::pin(async move { token.await.map_err(|error| error.to_string()) })
         }));
+    }
+
+    /// Returns `client.rack`.
+    pub fn rack(&self) -> Option<&str> {
+        self.rack.as_deref()
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
@@ -145,6 +153,13 @@ pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
             },
         },
         Setting {
+            name: "client.rack",
+            set: |c, v| {
+                c.client_mut().rack = (!v.is_empty()).then(|| v.to_owned());
+                Ok(())
+            },
+        },
+        Setting {
             name: "request.timeout.ms",
             set: |c, v| parse::number(v, 1..).map(|v| c.client_mut().request_timeout_ms = v),
         },
@@ -193,13 +208,10 @@ pub struct AdminConfig {
 }
 
 /// The settings that admin clients have beside the common ones.
-const ADMIN_SETTINGS: &[Setting<AdminConfig>] = &[
-    super::rack::setting(),
-    Setting {
-        name: "bootstrap.controllers",
-        set: |c, v| parse::servers(v).map(|v| c.client.bootstrap_controllers = v),
-    },
-];
+const ADMIN_SETTINGS: &[Setting<AdminConfig>] = &[Setting {
+    name: "bootstrap.controllers",
+    set: |c, v| parse::servers(v).map(|v| c.client.bootstrap_controllers = v),
+}];
 
 impl HasClient for AdminConfig {
     fn client_mut(&mut self) -> &mut ClientConfig {

@@ -1,7 +1,7 @@
 //! The consumer's settings.
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, rack, security, set_in};
+use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, security, set_in};
 use crate::assignor::Assignor;
 
 /// `auto.offset.reset`: where to start without a committed offset, or when it no longer exists.
@@ -94,6 +94,8 @@ pub struct ConsumerConfig {
     pub check_crcs: bool,
     /// `enable.partition.eof` (librdkafka's): reports the end of a partition when it is reached.
     pub enable_partition_eof: bool,
+    /// `enable.follower.eof`: a consumer that reports ends may read from a follower, whose end lags behind the leader's.
+    pub enable_follower_eof: bool,
 }
 
 impl Default for ConsumerConfig {
@@ -119,6 +121,7 @@ impl Default for ConsumerConfig {
             allow_auto_create_topics: true,
             check_crcs: true,
             enable_partition_eof: false,
+            enable_follower_eof: false,
         }
     }
 }
@@ -210,8 +213,10 @@ const SETTINGS: &[Setting<ConsumerConfig>] = &[
         name: "allow.auto.create.topics",
         set: |c, v| parse::boolean(v).map(|v| c.allow_auto_create_topics = v),
     },
-    rack::setting(),
-    rack::ENDS,
+    Setting {
+        name: "enable.follower.eof",
+        set: |c, v| parse::boolean(v).map(|v| c.enable_follower_eof = v),
+    },
     Setting {
         name: "check.crcs",
         set: |c, v| parse::boolean(v).map(|v| c.check_crcs = v),
@@ -269,6 +274,12 @@ fn assignors(text: &str) -> Result<Vec<Assignor>, String> {
 }
 
 impl ConsumerConfig {
+    /// Returns whether a follower may be read. Its end is behind the leader's, so the consumer must
+    /// not rely on ends.
+    pub(crate) fn may_read_followers(&self) -> bool {
+        !self.enable_partition_eof || self.enable_follower_eof
+    }
+
     /// Returns the defaults with these bootstrap servers, `host:port` separated by commas.
     pub fn new(bootstrap_servers: &str) -> Result<Self, ConfigError> {
         Self::from_properties([("bootstrap.servers", bootstrap_servers)])

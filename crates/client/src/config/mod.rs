@@ -10,7 +10,6 @@ mod consumer;
 mod librdkafka;
 mod parse;
 mod producer;
-mod rack;
 mod security;
 
 pub use builder::ConfigBuilder;

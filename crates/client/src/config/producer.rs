@@ -3,7 +3,7 @@
 use klamm_records::{Codec, Compression};
 
 use super::client::{self, HasClient};
-use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, rack, security, set_in};
+use super::{ClientConfig, ConfigError, Setting, librdkafka, parse, security, set_in};
 
 /// `acks`: when a produce request counts as done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +62,8 @@ pub struct ProducerConfig {
     pub enable_idempotence: Option<bool>,
     /// `partitioner.ignore.keys`: records with a key are spread like those without.
     pub partitioner_ignore_keys: bool,
+    /// `partitioner.rack.aware`: records without a key go to partitions whose leader is in `client.rack`.
+    pub partitioner_rack_aware: bool,
     /// `transactional.id`: names the producer across restarts, and makes it send in transactions.
     pub transactional_id: Option<String>,
     /// `transaction.timeout.ms`: after this long the cluster aborts a transaction by itself.
@@ -87,6 +89,7 @@ impl Default for ProducerConfig {
             max_in_flight: 5,
             enable_idempotence: None,
             partitioner_ignore_keys: false,
+            partitioner_rack_aware: false,
             transactional_id: None,
             transaction_timeout_ms: 60_000,
         }
@@ -180,8 +183,10 @@ const SETTINGS: &[Setting<ProducerConfig>] = &[
         name: "partitioner.ignore.keys",
         set: |c, v| parse::boolean(v).map(|v| c.partitioner_ignore_keys = v),
     },
-    rack::setting(),
-    rack::PARTITIONER,
+    Setting {
+        name: "partitioner.rack.aware",
+        set: |c, v| parse::boolean(v).map(|v| c.partitioner_rack_aware = v),
+    },
     Setting {
         name: "transactional.id",
         set: |c, v| match v {

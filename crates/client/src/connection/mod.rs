@@ -19,10 +19,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use klamm_net::Network;
 pub(crate) use klamm_net::peer::decode;
 use klamm_net::peer::{self, Link, PeerError, Unreadable};
 pub(crate) use klamm_net::peer::{Features, Versions};
+use klamm_net::{FrameError, Network};
 use klamm_protocol::{ApiKey, IntoStatic, Request, Writer, frame};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -115,11 +115,11 @@ impl Connection {
         // Unusable TLS or SASL settings count as a failed login, which is not retriable.
         let security = security.get(&config.security).await;
         let security = security.map_err(|error| {
-            failed(ConnectError::authentication(
-                broker.clone(),
-                error.to_string(),
-                /* sasl_message */ None,
-            ))
+            failed(ConnectError::Authentication {
+                broker: broker.clone(),
+                reason: error.to_string(),
+                sasl_message: None,
+            })
         })?;
 
         // Inside a broker's process, the wrapper reaches that broker even if its advertised address does not.
@@ -434,7 +434,7 @@ fn not_opened(broker: &BrokerName, error: PeerError) -> ConnectError {
             reason,
             sasl_message,
             ..
-        } => ConnectError::authentication(broker, reason, sasl_message),
+        } => ConnectError::Authentication { broker, reason, sasl_message },
         // A token or ticket cannot be fetched at the moment. Unlike a refused login, that is retriable.
         PeerError::NoCredentials { reason, .. } => ConnectError::Dial {
             broker,
@@ -449,6 +449,15 @@ fn not_opened(broker: &BrokerName, error: PeerError) -> ConnectError {
         } => ConnectError::Negotiation {
             broker,
             reason: code.to_string(),
+        },
+        // The first four letters of such a response read as the size of a frame.
+        PeerError::Unreadable {
+            reason: Unreadable::Frame(FrameError::TooLarge { size, .. }),
+            ..
+        } if size == u32::from_be_bytes(*b"HTTP") as usize => ConnectError::Negotiation {
+            broker,
+            reason: "it answers in HTTP, like a console, a registry or a Connect worker; a broker's port is usually 9092"
+                .to_owned(),
         },
         PeerError::Unreadable { reason, .. } => ConnectError::Negotiation {
             broker,

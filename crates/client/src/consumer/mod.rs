@@ -22,10 +22,10 @@ mod group_driver;
 mod group_heartbeat;
 mod manual_store;
 mod monitor;
+pub(crate) mod origin;
 mod pattern;
 mod positions;
 mod read_replicas;
-pub(crate) mod readers;
 mod records;
 pub(crate) mod share;
 mod state;
@@ -412,13 +412,8 @@ impl Consumer {
     /// [`Consumer::next`] has reported the loss: another member may have processed the same
     /// records.
     pub fn group_metadata(&self) -> Option<GroupMetadata> {
-        let group = self.identity_in_group()?;
-        readers::note(&self.shared, &group);
-        Some(group)
-    }
-
-    fn identity_in_group(&self) -> Option<GroupMetadata> {
         let group_id = self.shared.config.group_id.clone()?;
+        let origin = origin::Origin::of(&self.shared);
         let state = self.shared.state.lock();
         if !state.topics.is_empty()
             && (state.committer.generation < 0 || state.has_unreported_loss())
@@ -429,6 +424,7 @@ impl Consumer {
                 generation: 0,
                 member_id: String::new(),
                 instance_id: None,
+                origin,
             });
         }
 
@@ -443,6 +439,7 @@ impl Consumer {
             generation,
             member_id,
             instance_id,
+            origin,
         })
     }
 
@@ -462,7 +459,7 @@ impl Consumer {
         Some(ConsumedOffsets {
             offsets,
             read_from,
-            group: self.identity_in_group()?,
+            group: self.group_metadata()?,
         })
     }
 

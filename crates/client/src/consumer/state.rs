@@ -216,7 +216,8 @@ impl ConsumerShared {
     }
 
     pub(super) fn runtime_ended(&self) -> ConsumeError {
-        RequestError::from(ConnectError::runtime_ended(self.cluster.bootstrap_name())).into()
+        let broker = self.cluster.bootstrap_name();
+        RequestError::from(ConnectError::RuntimeEnded { broker }).into()
     }
 
     /// Returns whether processed records are committed without a call of the application.

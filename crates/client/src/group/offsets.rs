@@ -19,6 +19,7 @@ use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 use super::topic_ids::{self, CommitTopics, TopicIds, TopicOffsets, names_of};
 use crate::cluster::{Cluster, Coordinator, Metadata};
 use crate::connection::Connection;
+use crate::consumer::origin::Origin;
 use crate::topic_partition::by_topic;
 use crate::{RequestError, TopicPartition};
 
@@ -56,6 +57,7 @@ pub struct GroupMetadata {
     pub member_id: String,
     /// `group.instance.id`.
     pub instance_id: Option<String>,
+    pub(crate) origin: Origin,
 }
 
 impl GroupMetadata {
@@ -66,6 +68,7 @@ impl GroupMetadata {
             generation: -1,
             member_id: String::new(),
             instance_id: None,
+            origin: Origin::default(),
         }
     }
 }

@@ -683,9 +683,10 @@ impl Accumulator {
     }
 
     /// Gives up all waiting batches, because the cluster gives no producer id.
-    pub(crate) fn give_up_waiting(&mut self, reason: &str) {
+    pub(crate) fn give_up_waiting(&mut self, reason: &str, code: Option<ErrorCode>) {
         self.drop_waiting(&DeliveryError::NoProducerId {
             reason: reason.to_owned(),
+            code,
         });
     }
 

@@ -9,8 +9,6 @@ use std::task::{Context, Poll, Waker};
 use klamm_protocol::ErrorCode;
 use parking_lot::Mutex;
 
-use crate::error::RequestError;
-
 /// Where an acknowledged record is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delivered {
@@ -55,6 +53,8 @@ pub enum DeliveryError {
     NoProducerId {
         /// Why.
         reason: String,
+        /// The broker's answer, if one has refused the request.
+        code: Option<ErrorCode>,
     },
     /// The record's transaction was aborted before the record was sent.
     #[error("the transaction was aborted before the record was sent")]
@@ -64,29 +64,14 @@ pub enum DeliveryError {
     Closed,
 }
 
-/// Precedes the error code in the reason of [`DeliveryError::NoProducerId`]. The variant is released and has no
-/// field for the code, so [`no_id_reason`] stores it in the text, and only [`DeliveryError::code`] reads it back.
-const BEFORE_CODE: &str = " answered InitProducerId with ";
-
 impl DeliveryError {
     /// Returns the code with which a broker refused the batch or the producer id.
-    #[doc(hidden)]
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
-            Self::NoProducerId { reason } => {
-                ErrorCode::from_name(reason.rsplit_once(BEFORE_CODE)?.1)
-            }
+            Self::NoProducerId { code, .. } => *code,
             Self::TimedOut { .. } | Self::Aborted | Self::Closed => None,
         }
-    }
-}
-
-/// Returns the reason of the [`DeliveryError::NoProducerId`] for a failed InitProducerId.
-pub(super) fn no_id_reason(error: &RequestError) -> String {
-    match error {
-        RequestError::Refused { broker, code, .. } => format!("{broker}{BEFORE_CODE}{code}"),
-        other => other.to_string(),
     }
 }
 

@@ -73,7 +73,7 @@ impl ProducerShared {
         accumulator.set_partition_count(&topic.name, topic.id, topic.partitions.len() as i32);
 
         if let Some(rack) = self.config.client.rack()
-            && self.config.is_rack_aware()
+            && self.config.partitioner_rack_aware
         {
             let rack_of = |leader: Option<i32>| metadata.brokers.get(&leader?)?.rack.as_deref();
             let nearby = topic

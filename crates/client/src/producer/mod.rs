@@ -246,7 +246,7 @@ impl Producer {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
         // The opposite case gets no warning: `client.rack` alone is usual in a file that consumers read too.
-        if config.is_rack_aware() && config.client.rack().is_none() {
+        if config.partitioner_rack_aware && config.client.rack().is_none() {
             tracing::warn!("partitioner.rack.aware has no effect without client.rack");
         }
 

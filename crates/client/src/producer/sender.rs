@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use super::ProducerShared;
 use super::accumulator::{Accumulator, Answer, DrainResult, SettleOutcome};
 use super::batch::Batch;
-use super::delivery::{BatchAck, no_id_reason};
+use super::delivery::BatchAck;
 use super::sequence::ProducerIdentity;
 use super::transactions::{TransactionError, Transactions};
 use crate::clock::now_ms;
@@ -462,7 +462,13 @@ impl Sender {
                 let mut accumulator = self.shared.accumulator.lock();
                 match result {
                     Ok(identity) => accumulator.set_identity(identity),
-                    Err(error) => accumulator.give_up_waiting(&no_id_reason(&error)),
+                    Err(error) => {
+                        let code = match error {
+                            RequestError::Refused { code, .. } => Some(code),
+                            _ => None,
+                        };
+                        accumulator.give_up_waiting(&error.to_string(), code);
+                    }
                 }
                 self.shared.settled.notify_waiters();
             }

@@ -25,7 +25,6 @@ use super::phase::Phase;
 use super::sequence::ProducerIdentity;
 use super::{Producer, ProducerShared};
 use crate::cluster::CoordinatorType;
-use crate::consumer::readers;
 use crate::erased::erased;
 use crate::group::offsets::{Commit, ConsumedOffsets};
 use crate::group::topic_ids::{self, CommitTopics, TopicIds, TopicOffsets, names_of};
@@ -191,15 +190,15 @@ erased!(
         ///
         /// # Errors
         /// [`TransactionError::MustAbort`] also if that consumer has read from a topic that was then deleted and
-        /// created again. The new topic would lose its first records otherwise. With a `group` that no consumer of
-        /// this process has handed out, the offsets go to whichever topic has the name.
+        /// created again. The new topic would lose its first records otherwise. With a `group` that no open
+        /// consumer has handed out, the offsets go to whichever topic has the name.
         pub async fn send_offsets_to_transaction(
             &self,
             offsets: &BTreeMap<TopicPartition, GroupOffset>,
             group: &GroupMetadata,
         ) -> Result<(), TransactionError> {
             let cluster_id = self.shared.cluster.metadata().cluster_id.clone();
-            let read_from = &readers::topics_read(cluster_id.as_deref(), group, offsets);
+            let read_from = &group.origin.topics_read(cluster_id.as_deref(), offsets);
             self.shared
                 .add_offsets_or_fail(Commit { offsets, read_from }, group)
                 .await

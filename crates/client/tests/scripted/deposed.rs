@@ -103,11 +103,9 @@ async fn a_bootstrap_server_that_is_fenced_leaves_the_turn() {
 #[tokio::test]
 async fn a_member_names_itself_when_it_asks_for_offsets() {
     let cluster = cut_cluster(Arc::default()).await;
-    let member = GroupMetadata {
-        generation: 5,
-        member_id: "m".into(),
-        ..GroupMetadata::new("g")
-    };
+    let mut member = GroupMetadata::new("g");
+    member.generation = 5;
+    member.member_id = "m".into();
     consumer(&cluster)
         .admin()
         .list_group_offsets_as(&member, &[TopicPartition::new(TOPIC, 0)])

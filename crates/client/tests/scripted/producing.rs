@@ -227,7 +227,7 @@ async fn without_a_producer_id_records_fail_and_say_why() {
     let producer = producer(&cluster, &[]);
     let error = send(&producer, "v").await.await.expect_err("no id");
     assert!(
-        matches!(&error, DeliveryError::NoProducerId { reason } if reason.ends_with("CLUSTER_AUTHORIZATION_FAILED")),
+        matches!(&error, DeliveryError::NoProducerId { reason, .. } if reason.ends_with("CLUSTER_AUTHORIZATION_FAILED")),
         "{error}"
     );
 

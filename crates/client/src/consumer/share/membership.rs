@@ -93,7 +93,8 @@ impl Membership {
     pub(super) fn take_error(&self) -> Option<ConsumeError> {
         let mut state = self.state.lock();
         let ended = || {
-            RequestError::from(ConnectError::runtime_ended(self.cluster.bootstrap_name())).into()
+            let broker = self.cluster.bootstrap_name();
+            RequestError::from(ConnectError::RuntimeEnded { broker }).into()
         };
         state.error.take().or_else(|| state.has_ended.then(ended))
     }

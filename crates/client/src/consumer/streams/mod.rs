@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use self::membership::Membership;
 pub use self::membership::{StreamsNews, StreamsStatus};
 pub use self::profile::{StreamsEndpoint, StreamsProfile};
+use super::origin::Origin;
 use super::{Consumer, GroupMetadata, StartAt, commit};
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
@@ -119,6 +120,7 @@ impl StreamsMember {
             generation: self.link.membership.lock().commit_epoch()?,
             member_id: profile.member_id.clone(),
             instance_id: profile.instance_id.clone(),
+            origin: Origin::default(),
         })
     }
 

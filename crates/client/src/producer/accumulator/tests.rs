@@ -567,7 +567,7 @@ fn without_an_identity_nothing_idempotent_leaves() {
     let delivery = send(&mut accumulator, 0, 1, 0);
     let drained = accumulator.drain(10, |_, _| Some(1), |_| true);
     assert!(drained.needs_identity && drained.by_node.is_empty());
-    accumulator.give_up_waiting("denied");
+    accumulator.give_up_waiting("denied", /* code */ None);
     let error = delivery
         .try_get()
         .and_then(Result::err)
