@@ -22,11 +22,11 @@ const STUCK_BEHIND_MS: i64 = 300_000;
 pub(crate) struct GroupSample {
     pub(crate) state: String,
     pub(crate) is_streams: bool,
-    /// The lag, by topic.
+    /// The lag, by topic. It may lack partitions whose lag is unknown, but is never 0 then.
     pub(crate) lags: BTreeMap<Arc<str>, i64>,
     /// Offsets committed per second, by topic.
     pub(crate) rates: BTreeMap<Arc<str>, f64>,
-    /// Whether `lags` lacks a partition in which the group has an offset.
+    /// Whether `lags` lacks a partition that the group consumes.
     pub(super) is_partial: bool,
     marks: BTreeMap<TopicPartition, Mark>,
     seen: Instant,
@@ -77,10 +77,13 @@ impl GroupSample {
             }),
         };
 
+        let mut partial_topics = Vec::new();
         for position in positions {
             // The lag is unknown if the committed offset or the partition's end is.
             let Some(lag) = position.lag else {
-                sample.is_partial |= position.offset.is_some();
+                if position.end != Some(0) {
+                    partial_topics.push(position.partition.topic);
+                }
                 continue;
             };
             let name = position.partition.clone();
@@ -114,7 +117,18 @@ impl GroupSample {
 
             sample.marks.insert(name, mark);
         }
+
+        sample.is_partial = !partial_topics.is_empty();
         sample
+            .lags
+            .retain(|topic, lag| *lag > 0 || !partial_topics.contains(topic));
+        sample
+    }
+
+    /// Returns the sum of the known lags. `None` if there is none, or if the sum is 0 but lacks a partition.
+    pub(super) fn lag(&self) -> Option<i64> {
+        let sum = self.lags.values().copied().reduce(i64::saturating_add)?;
+        (sum > 0 || !self.is_partial).then_some(sum)
     }
 
     /// Returns the age of the oldest unread record, and whether that of every lagging partition is known.
@@ -126,7 +140,7 @@ impl GroupSample {
                 .map(|mark| mark.position.behind_ms)
         };
         match ages().max() {
-            None => (!self.marks.is_empty()).then_some((0, true)),
+            None => (!self.marks.is_empty() && !self.is_partial).then_some((0, true)),
             Some(oldest) => Some((oldest?, ages().all(|age| age.is_some()))),
         }
     }

@@ -260,6 +260,27 @@ mod tests {
     }
 
     #[test]
+    fn a_lag_that_lacks_a_partition_is_never_0() {
+        let listing = GroupListing {
+            id: "g".to_owned(),
+            protocol_type: "share".to_owned(),
+            state: String::new(),
+            kind: String::new(),
+            coordinator: 1,
+        };
+        for (end, expected) in [(0, Some(0)), (9, None)] {
+            let positions = vec![
+                Position::new(TopicPartition::new("t", 0), Some(5), Some(5), Some(0)),
+                Position::new(TopicPartition::new("t", 1), None, Some(end), None),
+            ];
+            let group = GroupSample::new(&listing, positions, None, Instant::now());
+            assert_eq!(group.lag(), expected);
+            assert_eq!(group.lags.get("t").copied(), expected);
+            assert_eq!(group.behind().map(|(ms, _)| ms), expected);
+        }
+    }
+
+    #[test]
     fn a_series_covers_an_hour_evenly_in_bounded_points() {
         let mut series = Series::default();
         (0..=5000).for_each(|step| series.push(step * 2000, (step % 2 * 10) as f64));

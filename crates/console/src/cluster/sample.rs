@@ -160,14 +160,9 @@ impl Sample {
         found.copied().unwrap_or_default()
     }
 
-    /// `None` for a group that is not sampled or has no offsets.
+    /// `None` for a group that is not sampled, or whose lag is unknown.
     pub(crate) fn lag(&self, group: &str) -> Option<i64> {
-        self.groups
-            .get(group)?
-            .lags
-            .values()
-            .copied()
-            .reduce(i64::saturating_add)
+        self.groups.get(group)?.lag()
     }
 
     fn update(&mut self, name: &TopicPartition, change: impl FnOnce(&mut PartitionSample)) {

@@ -121,10 +121,14 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         .get(id)
         .cloned()
         .unwrap_or_default();
+    let is_partial = positions
+        .iter()
+        .any(|position| position.lag.is_none() && position.end != Some(0));
     let lag = positions
         .iter()
         .filter_map(|position| position.lag)
-        .reduce(i64::saturating_add);
+        .reduce(i64::saturating_add)
+        .filter(|lag| *lag > 0 || !is_partial);
     let span = visit.cluster.history.lock().span();
     let history = visit.cluster.history.lock().of_group(id);
     let lost = positions

@@ -65,6 +65,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 
     let unknown: Vec<_> = lags
         .iter()
+        // Some groups, such as those of Connect's workers, consume nothing.
+        .filter(|lag| lag.error.is_some() || !lag.positions.is_empty())
         .filter(|lag| lag.behind_ms().is_none())
         .map(|lag| &lag.group.id)
         .collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, stream};
 use klamm_client::{Admin, GroupListing};
 
-use super::{Position, behind_ms, ends, position, with_times};
+use super::{Position, behind_ms, ends, position, total, with_times};
 use crate::Operation;
 use crate::offsets::GroupOffsets;
 
@@ -29,14 +29,7 @@ impl GroupLag {
         if self.error.is_some() {
             return None;
         }
-
-        let begun = self
-            .positions
-            .iter()
-            .filter(|position| position.offset.is_some());
-        begun
-            .map(|position| position.lag)
-            .try_fold(0i64, |sum, lag| Some(sum.saturating_add(lag?)))
+        total(&self.positions)
     }
 
     /// Returns the age of the oldest record that is left, once [`GroupLag::measure_times`] has found it.

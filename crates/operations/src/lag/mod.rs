@@ -45,6 +45,11 @@ impl Position {
             behind_ms: None,
         }
     }
+
+    /// Returns the lag. A partition that never had a record has none, even if the offset is unknown.
+    fn known_lag(&self) -> Option<i64> {
+        self.lag.or((self.end == Some(0)).then_some(0))
+    }
 }
 
 /// Returns the group's position in each partition that it has a state of.
@@ -80,22 +85,68 @@ async fn ends(admin: &Admin, partitions: Vec<TopicPartition>) -> Result<Offsets,
     offsets::known(admin, partitions, OffsetSpec::Latest).await
 }
 
-/// Returns the sum of the known lags of each topic.
+/// Returns the sum of the lags; `None` if one of them is unknown, or if there is no position.
+pub fn total(positions: &[Position]) -> Option<i64> {
+    positions.iter().map(Position::known_lag).reduce(add)?
+}
+
+/// Returns the lag of each topic. A topic is left out if the lag of one of its partitions is unknown.
 pub fn by_topic(positions: &[Position]) -> BTreeMap<&str, i64> {
     let mut topics = BTreeMap::new();
     for position in positions {
-        let sum: &mut i64 = topics.entry(&*position.partition.topic).or_default();
-        *sum = sum.saturating_add(position.lag.unwrap_or(0));
+        let sum = topics.entry(&*position.partition.topic).or_insert(Some(0));
+        *sum = add(*sum, position.known_lag());
     }
     topics
+        .into_iter()
+        .filter_map(|(topic, sum)| Some((topic, sum?)))
+        .collect()
 }
 
-/// Returns the age of the oldest record that is left in any partition; `None` if one of those is unknown.
+fn add(lag: Option<i64>, other: Option<i64>) -> Option<i64> {
+    Some(lag?.saturating_add(other?))
+}
+
+/// Returns the age of the oldest record that is left in any partition; `None` if one of those is unknown, or if
+/// there is no position.
 pub fn behind_ms(positions: &[Position]) -> Option<i64> {
-    let lagging = positions
-        .iter()
-        .filter(|position| position.offset.is_some() && position.lag != Some(0));
-    lagging
-        .map(|position| position.behind_ms)
-        .try_fold(0, |oldest, ms| Some(ms?.max(oldest)))
+    let ages = positions.iter().map(|position| match position.known_lag() {
+        Some(0) => Some(0),
+        _ => position.behind_ms,
+    });
+    ages.reduce(|oldest, ms| Some(oldest?.max(ms?)))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn position(topic: &str, end: Option<i64>, lag: Option<i64>) -> Position {
+        let offset = end.zip(lag).map(|(end, lag)| end - lag);
+        Position::new(TopicPartition::new(topic, 0), offset, end, lag)
+    }
+
+    #[test]
+    fn an_unknown_lag_never_counts_as_0() {
+        let caught_up = position("a", Some(5), Some(0));
+        let without_state = position("b", Some(5), None);
+        let without_end = position("b", None, None);
+
+        for unknown in [without_state, without_end] {
+            let positions = [caught_up.clone(), unknown];
+            assert_eq!((total(&positions), behind_ms(&positions)), (None, None));
+            assert_eq!(by_topic(&positions), BTreeMap::from([("a", 0)]));
+        }
+        assert_eq!((total(&[]), behind_ms(&[])), (None, None));
+    }
+
+    #[test]
+    fn a_partition_that_never_had_a_record_has_no_lag() {
+        let positions = [
+            position("a", Some(5), Some(2)),
+            position("a", Some(0), None),
+        ];
+        assert_eq!(total(&positions), Some(2));
+        assert_eq!(behind_ms(&positions[1..]), Some(0));
+    }
 }

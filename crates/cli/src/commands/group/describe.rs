@@ -1,5 +1,7 @@
 //! `klamm group describe`.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use klamm_client::{Admin, GroupDescription, GroupMember};
 use klamm_operations::lag::{self, Position};
@@ -209,15 +211,27 @@ fn members_table(group: &GroupDescription) -> Table {
 
 /// Returns the lag of the whole group, and of each topic where there are several.
 fn lag_line(described: &DescribedGroup) -> String {
-    let topics = lag::by_topic(&described.offsets);
-    let total: i64 = topics.values().sum();
+    let shown = |lag: Option<i64>| lag.map_or_else(|| "unknown".to_owned(), |lag| lag.to_string());
+    let total = shown(lag::total(&described.offsets));
+    let topics = topic_lags(&described.offsets);
     match topics.len() {
         1 => format!("lag {total}"),
         _ => {
-            let topics = topics.iter().map(|(topic, lag)| format!("{topic} {lag}"));
+            let topics = topics
+                .iter()
+                .map(|(topic, lag)| format!("{topic} {}", shown(*lag)));
             format!("lag {total}: {}", topics.collect::<Vec<_>>().join(", "))
         }
     }
+}
+
+/// Returns every topic with its lag, if that is known.
+fn topic_lags(positions: &[Position]) -> BTreeMap<&str, Option<i64>> {
+    let known = lag::by_topic(positions);
+    let topics = positions.iter().map(|position| &*position.partition.topic);
+    topics
+        .map(|topic| (topic, known.get(topic).copied()))
+        .collect()
 }
 
 fn as_json(described: &DescribedGroup) -> Value {
@@ -250,9 +264,9 @@ fn as_json(described: &DescribedGroup) -> Value {
         "protocol": group.protocol_type,
         "assignor": group.assignor,
         "coordinator": group.coordinator,
-        "lag": lag::by_topic(&described.offsets).values().sum::<i64>(),
+        "lag": lag::total(&described.offsets),
         "lag_seconds": seconds(lag::behind_ms(&described.offsets)),
-        "lag_by_topic": lag::by_topic(&described.offsets),
+        "lag_by_topic": topic_lags(&described.offsets),
         "offsets": described.offsets.iter().map(offset).collect::<Value>(),
         "members": group.members.iter().map(member).collect::<Value>(),
     });
