@@ -33,7 +33,7 @@ use super::decision::{Request, Requests};
 use super::download::{Download, DownloadError, LoadedSnapshot};
 use super::explanations::Explanations;
 use super::fetched::{FetchedBatches, FetchedError};
-use super::history::{History, OtherHistory, last_change};
+use super::history::{BatchIdentity, History, OtherHistory, last_change};
 use super::invariants::Checkers;
 use super::joining::AutoJoin;
 use super::known_commits::KnownCommits;
@@ -91,11 +91,11 @@ pub enum DriverError {
     Records(#[from] klamm_metadata::log_batch::LogBatchError),
     /// A log that was flushed has lost what was committed, here or at the leader.
     #[error(
-        "the active controller lacks metadata that this node has committed before offset {high_watermark}; this \
+        "the active controller lacks metadata that this node has stored before offset {high_watermark}; this \
          node's metadata log is left unchanged. {advice}"
     )]
     CommittedIsMissing {
-        /// Everything before it is committed here.
+        /// The end of the records that this node must not lose.
         high_watermark: i64,
         /// The next steps.
         advice: String,
@@ -215,10 +215,16 @@ impl Driver {
             parts.outbound.clone(),
             parts.status.activity().channel.clone(),
         );
-        // An observer first fetches this committed batch again, to see whether the leader has the same history.
-        let last_change = last_change(&parts.batches, parts.committed_offset);
+        // The node first fetches this committed batch again, to see whether the leader has the same history. If the
+        // snapshot has the last change, its last batch serves.
+        let witness = last_change(&parts.batches, parts.committed_offset)
+            .map(BatchIdentity::of)
+            .or_else(|| {
+                let last = parts.log.batch_at(parts.snapshot.provenance.last_offset)?;
+                Some(BatchIdentity::of(&last))
+            });
         Self {
-            history: History::new(&parts.quorum, last_change),
+            history: History::new(&parts.quorum, witness),
             loader: MetadataLoader::new(std::mem::take(&mut parts.snapshot)),
             unapplied: parts.batches.drain(..).map(Arc::new).collect(),
             joining: AutoJoin::new(parts.joins_automatically, parts.joining_period_ms, now_ms),
@@ -709,7 +715,8 @@ impl Driver {
                 self.obstacles.on_fetched(own_id, fetched.info, now_ms);
                 // A leader that lacks a batch which is committed here stops this node, so that its log stays intact.
                 if let Err(OtherHistory { end_offset }) =
-                    self.history.judge(&mut fetched, batches.first())
+                    self.history
+                        .judge(&self.parts.quorum, &mut fetched, batches.first())
                 {
                     return Err(self.refuse_leader(end_offset).await);
                 }

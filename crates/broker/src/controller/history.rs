@@ -1,16 +1,18 @@
 //! Keeps a node from following a quorum that has another history, such as controllers that were formatted again.
 //!
 //! Such a quorum has the cluster's id, and counts offsets and epochs from the start. KRaft's messages cannot tell it from
-//! the old one, so a node would cut or replace what may be the last copy of the metadata. Three checks prevent that:
+//! the old one, so a node would cut or replace what may be the last copy of the metadata. It would also append one
+//! history to another. Voters and observers make the same checks:
 //! - The quorum cuts no record that an earlier run has seen committed.
-//! - An observer first fetches its last committed batch again, and compares it.
-//! - A broker loads no snapshot that knows neither the broker nor any of its topics.
+//! - A node first fetches its last committed batch again, and compares it.
+//! - A node's log never ends within a batch of its leader.
+//! - A node loads no snapshot that knows neither its brokers nor any of its topics.
 
 use klamm_metadata::log_batch::{BatchContents, LogBatch};
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_protocol::ErrorCode;
-use klamm_quorum::Quorum;
 use klamm_quorum::message::{Fetched, FetchedContents, Request};
+use klamm_quorum::{Quorum, ReplicaKey};
 
 /// Returns the last batch below `committed_offset` that has changed the metadata. To lose the later ones is no loss.
 pub(crate) fn last_change(batches: &[LogBatch], committed_offset: i64) -> Option<&LogBatch> {
@@ -43,28 +45,24 @@ impl BatchIdentity {
     }
 }
 
-/// How far an observer has compared its log with the leader's.
+/// How far a node has compared its log with the leader's.
 pub(super) struct History {
     /// The batch that every Fetch asks for, until a leader has answered.
     witness: Option<BatchIdentity>,
     is_confirmed: bool,
 }
 
-/// The leader lacks the committed batch that ends here.
+/// The leader lacks the batch that ends here.
 pub(super) struct OtherHistory {
     pub(super) end_offset: i64,
 }
 
 impl History {
-    pub(super) fn new(quorum: &Quorum, last_change: Option<&LogBatch>) -> Self {
-        let is_confirmed = quorum.is_voter() || quorum.log().end_offset == 0;
+    /// `witness` is the last committed batch that the node must not lose.
+    pub(super) fn new(quorum: &Quorum, witness: Option<BatchIdentity>) -> Self {
         Self {
-            witness: if is_confirmed {
-                None
-            } else {
-                last_change.map(BatchIdentity::of)
-            },
-            is_confirmed,
+            witness,
+            is_confirmed: quorum.log().end_offset == 0,
         }
     }
 
@@ -80,9 +78,11 @@ impl History {
         self.is_confirmed = true;
     }
 
-    /// Makes a Fetch ask for the witness.
+    /// Makes a Fetch ask for the witness. It has no replica id, because the leader would take its offset for the end of
+    /// this node's log, and a voter's end counts towards commits.
     pub(super) fn redirect(&self, request: &mut Request) {
         if let (Request::Fetch(fetch), Some(witness)) = (request, self.witness) {
+            fetch.replica = ReplicaKey::of_id(-1);
             fetch.offset = witness.base_offset;
             fetch.last_fetched_epoch = witness.leader_epoch;
         }
@@ -92,6 +92,7 @@ impl History {
     /// says nothing about the log's end.
     pub(super) fn judge(
         &mut self,
+        quorum: &Quorum,
         fetched: &mut Fetched,
         first: Option<&LogBatch>,
     ) -> Result<(), OtherHistory> {
@@ -99,6 +100,15 @@ impl History {
             return Ok(());
         }
         let Some(witness) = self.witness else {
+            // A late response of an earlier leader may have batches that were never committed.
+            let end_offset = quorum.log().end_offset;
+            let spans_end = |batch: &LogBatch| {
+                batch.base_offset < end_offset && end_offset <= batch.last_offset
+            };
+            if fetched.info.epoch == quorum.epoch() && first.is_some_and(spans_end) {
+                return Err(OtherHistory { end_offset });
+            }
+
             self.is_confirmed |= matches!(fetched.contents, FetchedContents::Batches(_));
             return Ok(());
         };
@@ -121,12 +131,21 @@ impl History {
     }
 }
 
-/// Whether a snapshot's image cannot have come from the one that a broker has. In one history, somebody would have had to
-/// unregister the broker and to delete every topic.
-pub(crate) fn is_unrelated(own: &MetadataImage, loaded: &MetadataImage, node_id: i32) -> bool {
+/// Whether `other` cannot have come from the image of the node `node_id`. In one history, an operator would have had to
+/// delete every topic, and to unregister either that node's broker or all brokers.
+pub(crate) fn is_unrelated(
+    own: &MetadataImage,
+    other: &MetadataImage,
+    node_id: Option<i32>,
+) -> bool {
+    let is_unknown = |broker_id: &i32| other.cluster.broker(*broker_id).is_none();
+    let broker_ids: Vec<i32> = own.cluster.brokers().map(|broker| broker.id).collect();
+    let own_broker = node_id.filter(|id| broker_ids.contains(id));
+    let lacks_brokers = own_broker.is_some_and(|id| is_unknown(&id))
+        || !broker_ids.is_empty() && broker_ids.iter().all(is_unknown);
+
     let mut topics = own.topics.iter();
-    own.cluster.broker(node_id).is_some()
-        && loaded.cluster.broker(node_id).is_none()
+    lacks_brokers
         && !own.topics.is_empty()
-        && topics.all(|topic| loaded.topics.by_id(topic.id).is_none())
+        && topics.all(|topic| other.topics.by_id(topic.id).is_none())
 }

@@ -21,6 +21,10 @@ struct LastFetch {
 
 impl KnownCommits {
     pub(super) fn on_fetch(&mut self, request: &FetchRequest, now_ms: i64) {
+        // A fetch without a replica id says nothing about any replica's progress.
+        if request.replica.id < 0 {
+            return;
+        }
         let high_watermark = request.high_watermark.min(request.offset);
         self.0.insert(
             request.replica.id,

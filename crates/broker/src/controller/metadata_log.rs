@@ -175,6 +175,27 @@ impl MetadataLog {
         )
     }
 
+    /// Returns the next steps for a node whose copy a recovered quorum does not continue.
+    pub(super) fn left_behind_advice(&self) -> String {
+        format!(
+            "The quorum was recovered from another copy. If this node was reformatted after the metadata was lost, it \
+             has only the metadata of an empty cluster: move {} and {} away, and start it again. Otherwise it has \
+             changes that the recovered metadata lacks; `klamm manual disasters` explains how to choose between them",
+            self.dir.display(),
+            self.dir.with_file_name(LEDGER_FILE).display()
+        )
+    }
+
+    /// Returns the batch that has this offset. `None` if it is deleted or unreadable.
+    pub(super) fn batch_at(&self, offset: i64) -> Option<LogBatch> {
+        if offset < self.log.log_start_offset() {
+            return None;
+        }
+        let bytes = self.read(offset, /* bytes_max */ 1).ok()?;
+        let batch = decode_batch(&batches(&bytes).next()?.ok()?).ok()?;
+        (batch.base_offset <= offset).then_some(batch)
+    }
+
     /// Reads and decodes every batch from `offset` on. A clean stop leaves nothing to recover, so each is
     /// verified here.
     pub(crate) fn batches_from(&self, mut offset: i64) -> Result<Vec<LogBatch>, MetadataLogError> {

@@ -16,6 +16,7 @@ use super::fetched::control_records;
 use super::history::is_unrelated;
 use super::offload;
 use super::replay::{apply, record_count};
+use crate::limits::RECOVERY_EPOCH_STEP;
 
 impl Driver {
     pub(super) async fn carry_out(&mut self, outputs: Vec<Output>) -> Result<(), DriverError> {
@@ -39,7 +40,7 @@ impl Driver {
                 }
                 Output::AppendFetched { end_offset, .. } => self.append_fetched(end_offset)?,
                 Output::Send { to, mut request } => {
-                    // An observer's first Fetch asks for a committed batch again, to compare the leader's history.
+                    // A node's first Fetch asks for a committed batch again, to compare the leader's history.
                     self.history.redirect(&mut request);
                     self.outbound
                         .send(to, request, self.parts.quorum.current_voters());
@@ -75,9 +76,19 @@ impl Driver {
                 tracing::warn!("{error}");
             }
         }
+
+        // Only a recovery raises the epoch this far. The leader then has the history that an operator has chosen, and
+        // another recovery from this node's copy would discard it.
+        let quorum = &self.parts.quorum;
+        let is_recovered = quorum.epoch() - quorum.log().last_epoch() >= RECOVERY_EPOCH_STEP;
+        let advice = if is_recovered {
+            self.parts.log.left_behind_advice()
+        } else {
+            self.parts.log.last_copy_advice()
+        };
         DriverError::CommittedIsMissing {
             high_watermark,
-            advice: self.parts.log.last_copy_advice(),
+            advice,
         }
     }
 
@@ -191,7 +202,7 @@ impl Driver {
     ) -> Result<(), DriverError> {
         self.finish_replay().await?;
         let image = snapshot.image?;
-        // A snapshot that knows neither this broker nor any of its topics has another history, as after the
+        // A snapshot that knows neither this node's brokers nor its topics has another history, as after the
         // controllers were formatted again. It must not replace what may be the last copy of the metadata.
         if let Some(end_offset) = self.unrelated_end_offset(&image).await? {
             return Err(self.refuse_leader(end_offset).await);
@@ -258,7 +269,7 @@ impl Driver {
                 apply(&mut loader, batch)?;
             }
             let own = loader.image();
-            Ok(is_unrelated(own, &image, node_id).then_some(own.provenance.last_offset + 1))
+            Ok(is_unrelated(own, &image, Some(node_id)).then_some(own.provenance.last_offset + 1))
         };
         Ok(offload::run(&self.parts.environment, entry_count, compare).await??)
     }

@@ -9,9 +9,10 @@ use klamm_protocol::Uuid;
 use crate::quorum::accidents::{
     Accident, FOLDER, LEDGER, copy_directory, create_everywhere, files, has_topic, topics,
 };
-use crate::quorum::leader::{decide, describe, in_step};
+use crate::quorum::leader::{decide, describe, elected, in_step};
 
 const LAST_COPY: &str = "/data/__cluster_metadata-0 may be the last copy of the metadata";
+const RECOVERED: &str = "The quorum was recovered from another copy";
 
 /// Gives a stopped controller an empty disk with the cluster's id.
 fn new_disk(cluster: &Cluster, id: i32, voters: InitialControllers) {
@@ -150,7 +151,7 @@ fn the_only_voter_does_not_start_without_records_that_a_broker_has() {
     assert_eq!(recovery.unseen_nodes, [2]);
     cluster.node_mut(1).start();
     let refusal = refusal_of_broker(&mut cluster);
-    assert!(refusal.contains(LAST_COPY), "{refusal}");
+    assert!(refusal.contains(RECOVERED), "{refusal}");
 
     cluster.stop(1);
     assert_eq!(recover(&cluster, 1, &[2]).chosen, 1);
@@ -226,6 +227,112 @@ fn static_voters_are_recovered_one_after_the_other() {
     create_everywhere(&cluster, 4, "later");
     assert_eq!(topics(&cluster, 4), ["later", "orders"]);
     assert!(describe(&cluster).unwrap().leader_epoch > second.epoch);
+}
+
+#[test]
+fn a_reformatted_voter_that_a_recovery_has_left_out_stops_until_it_is_emptied() {
+    let roles = [
+        Role::Controller,
+        Role::Controller,
+        Role::Controller,
+        Role::Broker,
+    ];
+    let mut cluster = Cluster::started(&roles);
+    create_everywhere(&cluster, 4, "orders");
+    // The real log is the longer one, so offsets and epochs alone show no difference.
+    for retention_ms in 0..60 {
+        decide(&cluster, 1000 + retention_ms);
+    }
+    in_step(&cluster);
+    for id in [4, 1, 2, 3] {
+        cluster.kill(id);
+    }
+
+    for id in 1..=3 {
+        new_disk(&cluster, id, InitialControllers::Configured);
+    }
+    cluster.start_all(&[1, 2, 3]);
+    // A voter stores that a record is committed when it flushes a later one.
+    for retention_ms in 0..3 {
+        decide(&cluster, 1000 + retention_ms);
+        in_step(&cluster);
+    }
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
+
+    recover(&cluster, 1, &[4]);
+    recover(&cluster, 2, &[1]);
+    cluster.start_all(&[1, 2]);
+    // A second start must not get further than the first.
+    for _ in 0..2 {
+        cluster.node_mut(3).begin();
+        let refusal = cluster.node(3).refusal();
+        cluster.kill(3);
+        assert!(
+            refusal.contains(RECOVERED) && !refusal.contains("--from"),
+            "{refusal}"
+        );
+        assert!(!has_topic(cluster.node(3), "orders"));
+    }
+
+    for path in [FOLDER, LEDGER] {
+        cluster.node(3).disk().erase(Path::new(path)).unwrap();
+    }
+    cluster.start_all(&[3, 4]);
+    create_everywhere(&cluster, 4, "later");
+    assert_eq!(topics(&cluster, 4), ["later", "orders"]);
+}
+
+#[test]
+fn a_voter_keeps_the_last_copy_from_a_majority_that_was_reformatted() {
+    const SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=1";
+    let roles = [
+        Role::Controller,
+        Role::Controller,
+        Role::Controller,
+        Role::Broker,
+    ];
+    for settings in [&[][..], &[SNAPSHOTS]] {
+        let mut cluster = Cluster::started_with(&roles, settings);
+        create_everywhere(&cluster, 4, "orders");
+        for retention_ms in 0..2 {
+            decide(&cluster, 1000 + retention_ms);
+            in_step(&cluster);
+        }
+        let former = in_step(&cluster);
+        // Without a witness in the log after the snapshot, the snapshot's last batch serves.
+        cluster.until("the snapshot", || {
+            let is_late = |path: &PathBuf| {
+                let name = path.file_name().unwrap().to_str().unwrap();
+                name.ends_with(".checkpoint") && *name >= *format!("{:020}", former.high_watermark)
+            };
+            settings.is_empty() || files(cluster.node(3)).keys().any(is_late)
+        });
+        for id in [4, 3, 2, 1] {
+            cluster.kill(id);
+        }
+
+        for id in [1, 2] {
+            new_disk(&cluster, id, InitialControllers::Configured);
+        }
+        cluster.start_all(&[1, 2]);
+        // A node does not follow a leader of an earlier epoch, and so would not compare its log.
+        while in_step(&cluster).leader_epoch < former.leader_epoch {
+            let leader = elected(&cluster);
+            cluster.kill(leader);
+            cluster.start_all(&[leader]);
+        }
+        for retention_ms in 0..60 {
+            decide(&cluster, 1000 + retention_ms);
+        }
+
+        cluster.node_mut(3).begin();
+        let refusal = cluster.node(3).refusal();
+        cluster.kill(3);
+        assert!(refusal.contains(LAST_COPY), "{refusal}");
+        assert!(has_topic(cluster.node(3), "orders"));
+    }
 }
 
 #[test]

@@ -220,11 +220,7 @@ impl MetadataCopy {
     /// Whether `best` knows none of this copy's topics, and neither its broker nor any other. That tells a history whose
     /// snapshot hides the batches to compare.
     fn is_unknown_to(&self, best: &Self) -> bool {
-        let image = self.loader.image();
-        let is_unknown = |broker_id| is_unrelated(image, best.loader.image(), broker_id);
-        let broker_ids: Vec<i32> = image.cluster.brokers().map(|broker| broker.id).collect();
-        self.node_id().is_some_and(is_unknown)
-            || !broker_ids.is_empty() && broker_ids.into_iter().all(is_unknown)
+        is_unrelated(self.loader.image(), best.loader.image(), self.node_id())
     }
 
     pub(super) fn summary(&self) -> CopySummary {

@@ -199,7 +199,8 @@ fn next_step(done: &Recovery, config: &LoadedConfig) -> String {
         let majority = done.voters.len() / 2 + 1;
         format!(
             "Done. Run this command on other voters too, passing a copy of this node's metadata directory in \
-             --from, until {majority} of the voters {} are recovered. Start those first, and then all other nodes.",
+             --from, until {majority} of the voters {} are recovered. Any other voter that was reformatted and has run \
+             since must be recovered too, or emptied. Start the recovered voters first, and then all other nodes.",
             listed(&done.voters)
         )
     } else if done.removed_voters.is_empty() {
