@@ -11,7 +11,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_quorum::wire::{AddVoter, check_cluster_id};
-use klamm_quorum::{VoterChangeError, VoterNode};
+use klamm_quorum::{VoterChangeError, VoterEndpoint, VoterNode};
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
@@ -52,9 +52,14 @@ pub(crate) fn refuse(
     })
 }
 
-async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, RequestError> {
+/// Returns the time by which a voter change that begins now must end.
+pub(super) fn change_deadline(broker: &Broker) -> Instant {
     let patience_ms = broker.config().controller_quorum_request_timeout_ms.max(1) as u64;
-    let deadline = Instant::now() + Duration::from_millis(patience_ms);
+    Instant::now() + Duration::from_millis(patience_ms)
+}
+
+async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, RequestError> {
+    let deadline = change_deadline(broker);
 
     // This node's quorum first says whether it could add the voter, so that a refusal needs no connection to it.
     let id = addition.key.id;
@@ -66,8 +71,12 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
         return answer(&error);
     }
 
-    let voter = match described(broker, &addition, deadline).await {
-        Ok(voter) => voter,
+    let voter = match query_kraft_versions(broker, &addition.endpoints, deadline).await {
+        Ok(kraft_versions) => VoterNode {
+            key: addition.key,
+            endpoints: addition.endpoints,
+            kraft_versions,
+        },
         Err(error_message) => return Ok(late(error_message)),
     };
 
@@ -86,14 +95,13 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
     }
 }
 
-/// Asks the new voter which levels of `kraft.version` it supports, and returns it with them.
-async fn described(
+/// Asks the voter with these endpoints which levels of `kraft.version` it supports.
+pub(super) async fn query_kraft_versions(
     broker: &Broker,
-    addition: &AddVoter,
+    endpoints: &[VoterEndpoint],
     deadline: Instant,
-) -> Result<VoterNode, String> {
-    let endpoint = addition
-        .endpoints
+) -> Result<(i16, i16), String> {
+    let endpoint = endpoints
         .iter()
         .find(|endpoint| endpoint.name == broker.controller_listener());
     let endpoint = endpoint.ok_or("the new voter has no endpoint for the controller listener")?;
@@ -111,13 +119,7 @@ async fn described(
         .await;
     let response = called
         .map_err(|error| format!("cannot query the new voter's supported versions: {error}"))?;
-
-    let kraft_versions = kraft_versions(&response);
-    Ok(VoterNode {
-        key: addition.key,
-        endpoints: addition.endpoints.clone(),
-        kraft_versions,
-    })
+    Ok(kraft_versions(&response))
 }
 
 /// Returns the range of `kraft.version`. A node that does not name the feature supports only level

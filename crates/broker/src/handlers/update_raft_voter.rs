@@ -1,11 +1,16 @@
 //! UpdateRaftVoter v0, on the controller listener: a voter says where it listens and what it supports
 //! (KIP-853).
+//!
+//! The leader first connects to the new endpoint. With unreachable endpoints in the log, the voters could never elect
+//! another leader.
 
-use klamm_protocol::messages::UpdateRaftVoterRequest;
+use klamm_protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_quorum::message::EpochInfo;
 use klamm_quorum::wire::{check_cluster_id, updated_voter};
 
+use super::add_raft_voter::{change_deadline, query_kraft_versions};
+use crate::broker::Broker;
 use crate::controller::ReplicaRequest;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, RequestError};
@@ -17,14 +22,28 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .and_then(|()| updated_voter(&request, listener));
     let voter = match checked {
         Ok(voter) => voter,
-        Err(error) => return refuse(context, error),
+        Err(error) => return context.respond(&refusal(context.broker, error)),
     };
 
     let epoch = request.current_leader_epoch;
-    let controller = context.broker.controller().clone();
+    let broker = context.broker.clone();
     let listener = context.peer.listener.clone();
     context.respond_later(async move {
-        let asked = controller
+        // Static voters are reached at their configured addresses, and the log stores none.
+        if broker.controller().kraft_version() > 0 {
+            let queried = query_kraft_versions(&broker, &voter.endpoints, change_deadline(&broker));
+            // The voter retries, and the dialer warns of an address that stays unreachable.
+            if let Err(reason) = queried.await {
+                tracing::debug!(
+                    "voter {} keeps its former endpoints: {reason}",
+                    voter.key.id
+                );
+                return Ok(refusal(&broker, ErrorCode::REQUEST_TIMED_OUT));
+            }
+        }
+
+        let asked = broker
+            .controller()
             .ask_replica(|reply| ReplicaRequest::UpdateVoter(voter, epoch, reply))
             .await;
         let told = asked.map_err(|_| RequestError::Stopping)?;
@@ -34,21 +53,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-fn refuse(context: &RequestContext<'_>, error: ErrorCode) -> HandlerResult {
-    let active = context
-        .broker
-        .controller()
-        .active_controller()
-        .borrow()
-        .clone();
+fn refusal(broker: &Broker, error: ErrorCode) -> UpdateRaftVoterResponse<'static> {
+    let active = broker.controller().active_controller().borrow().clone();
     let (epoch, leader_id) =
         active.map_or((-1, None), |active| (active.epoch, Some(active.node_id)));
-    context.respond(
-        &EpochInfo {
-            error,
-            epoch,
-            leader_id,
-        }
-        .to_update_response(None),
-    )
+    let info = EpochInfo {
+        error,
+        epoch,
+        leader_id,
+    };
+    info.to_update_response(None)
 }

@@ -12,6 +12,7 @@ use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
 use klamm_protocol::messages::{
     AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest,
 };
+use klamm_quorum::{ReplicaKey, VoterEndpoint, VoterNode};
 
 use crate::quorum::accidents::Accident;
 use crate::quorum::leader::{alter_retention, ask_leader, decide, describe, elected, in_step};
@@ -270,6 +271,31 @@ fn a_quorum_of_one_grows_to_three_and_shrinks() {
     assert_eq!(elected(&cluster), left);
     decide(&cluster, 4);
     in_step(&cluster);
+}
+
+#[test]
+fn a_voter_is_not_moved_to_an_endpoint_that_the_leader_cannot_reach() {
+    let mut cluster = standalone(&[PATIENT]);
+    join(&mut cluster, 2, &[PATIENT]);
+    cluster.until("the vote", || add_voter(&cluster, 2) == ErrorCode::NONE);
+
+    let update = |port| {
+        let voter = VoterNode {
+            key: ReplicaKey::new(2, directory_id(cluster.node(2))),
+            endpoints: vec![VoterEndpoint {
+                name: "CONTROLLER".to_owned(),
+                host: "node2".to_owned(),
+                port,
+            }],
+            kraft_versions: (0, 1),
+        };
+        let request = voter.to_update_request(CLUSTER_ID, in_step(&cluster).leader_epoch);
+        ask_leader(&cluster, &request, 0).error_code
+    };
+    let before = voter_ports(cluster.node(1));
+    assert_eq!(update(9099), ErrorCode::REQUEST_TIMED_OUT);
+    assert_eq!(voter_ports(cluster.node(1)), before);
+    cluster.until("the update", || update(9093) == ErrorCode::NONE);
 }
 
 #[test]
