@@ -20,6 +20,8 @@ use crate::state::{Controller, Decision};
 const MECHANISMS: std::ops::RangeInclusive<i8> = 1..=2;
 /// The allowed iteration counts of the password's hash.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16_384;
+/// Every node keeps all salts in memory, and sends one in each authentication.
+const SALT_BYTES_MAX: usize = 1024;
 
 /// The keys that are stored instead of a salted password.
 pub struct ScramKeys {
@@ -30,11 +32,12 @@ pub struct ScramKeys {
 }
 
 impl Controller {
-    /// Sets and removes credentials. `derive` makes the keys of a mechanism from a salted password.
+    /// Sets and removes credentials. `derive` makes the keys of a mechanism from a salted password,
+    /// and returns `None` if that has the wrong length.
     pub fn alter_user_scram_credentials(
         &self,
         request: &AlterUserScramCredentialsRequest<'_>,
-        derive: &dyn Fn(i8, &[u8]) -> ScramKeys,
+        derive: &dyn Fn(i8, &[u8]) -> Option<ScramKeys>,
     ) -> Decision<AlterUserScramCredentialsResponse<'static>> {
         let mut users: BTreeMap<&str, Result<MetadataRecord<'static>, Refusal>> = BTreeMap::new();
         let mut alter = |user, change: &dyn Fn() -> Result<MetadataRecord<'static>, Refusal>| {
@@ -101,7 +104,7 @@ impl Controller {
 
 fn upsertion_record(
     upsertion: &ScramCredentialUpsertion<'_>,
-    derive: &dyn Fn(i8, &[u8]) -> ScramKeys,
+    derive: &dyn Fn(i8, &[u8]) -> Option<ScramKeys>,
 ) -> Result<MetadataRecord<'static>, Refusal> {
     check(&upsertion.name, upsertion.mechanism)?;
     if !ITERATIONS.contains(&upsertion.iterations) {
@@ -112,6 +115,10 @@ fn upsertion_record(
         );
         return Err(Refusal::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, message));
     }
+    if upsertion.salt.len() > SALT_BYTES_MAX {
+        let message = format!("the salt is longer than {SALT_BYTES_MAX} bytes");
+        return Err(Refusal::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, message));
+    }
     // Kafka answers an empty password with this code and no message.
     if upsertion.salted_password.is_empty() {
         return Err(Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, ""));
@@ -120,7 +127,10 @@ fn upsertion_record(
     let ScramKeys {
         stored_key,
         server_key,
-    } = derive(upsertion.mechanism, &upsertion.salted_password);
+    } = derive(upsertion.mechanism, &upsertion.salted_password).ok_or_else(|| {
+        let message = "the salted password does not have the length of the mechanism's hash";
+        Refusal::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, message)
+    })?;
     Ok(MetadataRecord::UserScramCredential(
         UserScramCredentialRecord {
             name: upsertion.name.to_string().into(),

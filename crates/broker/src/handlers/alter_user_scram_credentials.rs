@@ -24,26 +24,27 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 /// Returns the keys of an AlterScramKeys, which reaches the controller in its old spelling.
-fn given_keys(_mechanism: i8, salted_password: &[u8]) -> ScramKeys {
+fn given_keys(_mechanism: i8, salted_password: &[u8]) -> Option<ScramKeys> {
     let (stored_key, server_key) = alter_scram_keys::split_keys(salted_password);
-    ScramKeys {
+    Some(ScramKeys {
         stored_key: stored_key.to_vec(),
         server_key: server_key.to_vec(),
-    }
+    })
 }
 
 /// Returns the keys of a salted password. The controller has checked the mechanism.
-fn derived_keys(mechanism: i8, salted_password: &[u8]) -> ScramKeys {
+fn derived_keys(mechanism: i8, salted_password: &[u8]) -> Option<ScramKeys> {
     let hash = Hash::from_code(mechanism).unwrap_or(Hash::Sha256);
     let ScramCredential {
         stored_key,
         server_key,
         ..
     } = ScramCredential::from_salted(hash, salted_password, &[], 0);
-    ScramKeys {
+    // All three are hashes. No password could authenticate against a salted password of another length.
+    (salted_password.len() == stored_key.len()).then_some(ScramKeys {
         stored_key,
         server_key,
-    }
+    })
 }
 
 pub(crate) fn refuse(

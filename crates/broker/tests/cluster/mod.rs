@@ -15,6 +15,7 @@ mod quorum_thread;
 mod repairs;
 mod replicated;
 mod replication;
+mod scram_input;
 mod settings;
 mod stale_metadata;
 mod stragglers;
