@@ -15,6 +15,7 @@ use klamm_client::{
     Admin, AdminError, ClusterDescription, ClusterNode, ConfigResource, ErrorCode, Partition,
     Quorum, QuorumReplica, Reassignment, Topic, TopicPartition,
 };
+use klamm_metadata::partition::effective_min_isr;
 use tokio::time::timeout;
 
 pub use self::connector_statuses::failed_connectors;
@@ -268,12 +269,8 @@ impl Expectations {
             topic: topic.clone(),
             partition: partition.index,
         };
-        let min_isr = self
-            .min_isr
-            .get(&**topic)
-            .copied()
-            .unwrap_or(1)
-            .min(partition.replicas.len());
+        let min_insync_replicas = self.min_isr.get(&**topic).copied().unwrap_or(1);
+        let min_isr = effective_min_isr(min_insync_replicas as i32, partition.replicas.len());
 
         Faults {
             is_offline: partition.leader.is_none(),

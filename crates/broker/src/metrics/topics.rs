@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use klamm_metadata::MetadataImage;
-use klamm_metadata::partition::Partition as Registration;
+use klamm_metadata::partition::{Partition as Registration, effective_min_isr};
 
 use super::exposition::{Kind, Page};
 use crate::limits::{METRICS_PARTITIONS_MAX, METRICS_TOPICS_MAX};
@@ -26,8 +26,8 @@ struct PartitionSample<'a> {
 impl PartitionSample<'_> {
     /// Returns how many in-sync replicas it has beyond `min.insync.replicas`.
     fn spare(&self) -> Option<i64> {
-        let min_isr =
-            (self.led?.config().min_insync_replicas.max(1) as usize).min(self.state.replicas.len());
+        let min_insync_replicas = self.led?.config().min_insync_replicas;
+        let min_isr = effective_min_isr(min_insync_replicas, self.state.replicas.len());
         Some(self.state.isr.len() as i64 - min_isr as i64)
     }
 

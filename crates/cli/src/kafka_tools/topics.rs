@@ -7,6 +7,7 @@ use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ErrorCode, NewPartitions, NewTopic, Outcomes,
     PartitionDescription, Reassignment, Topic,
 };
+use klamm_metadata::partition::effective_min_isr;
 use klamm_operations::health::is_under_replicated;
 use klamm_text::pattern::Pattern;
 
@@ -241,10 +242,10 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
             lines.push(head(topic, partitions.first().map_or(0, factor), entries));
         }
 
-        let min_isr = entries
+        let min_insync_replicas = entries
             .iter()
             .find(|entry| entry.name == "min.insync.replicas");
-        let min_isr = min_isr
+        let min_insync_replicas = min_insync_replicas
             .and_then(|entry| entry.value.as_ref()?.parse().ok())
             .unwrap_or(1);
 
@@ -253,6 +254,7 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         }
         for partition in &partitions {
             let in_sync = partition.isr.len();
+            let min_isr = effective_min_isr(min_insync_replicas, partition.replicas.len());
             let holds = |filter: &&str| match *filter {
                 "under-replicated-partitions" => is_under_replicated(
                     &partition.replicas,

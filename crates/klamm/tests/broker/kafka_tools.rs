@@ -68,6 +68,24 @@ fn topics_are_created_described_and_deleted() {
     check(&Broker::start(data.path()), "", &table);
 }
 
+/// Kafka 4.4's tool compares with the setting alone, and so lists a partition that accepts writes.
+#[test]
+fn the_minimum_isr_of_a_partition_is_at_most_its_number_of_replicas() {
+    let data = tempfile::tempdir().unwrap();
+    let partition =
+        "\tTopic: t\tPartition: 0\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: \n";
+    let table = [
+        (
+            "topics --create --topic t --config min.insync.replicas=2",
+            0,
+            "Created topic t.\n",
+        ),
+        ("topics --describe --under-min-isr-partitions", 0, ""),
+        ("topics --describe --at-min-isr-partitions", 0, partition),
+    ];
+    check(&Broker::start(data.path()), "", &table);
+}
+
 #[test]
 fn records_pass_through_the_console_tools() {
     let data = tempfile::tempdir().unwrap();
