@@ -59,8 +59,8 @@ impl AwaitedBrokers {
         let brokers: Vec<String> = self.seen.iter().map(ToString::to_string).collect();
         let text = format!(
             "no leader for {topic}-{index}{more}: no online replica is known to be complete, and broker {} may have \
-             more records. Start that broker, or continue without it: `klamm partition elect-leader \
-             {topic}:{index} --unclean`",
+             more records. Start that broker, on a new disk if necessary. Only if it cannot return, or the election \
+             still waits for it, give those records up: `klamm partition elect-leader {topic}:{index} --unclean`",
             brokers.join(" or ")
         );
         Some(Event::new(EventKind::Election, "", &text).warning_if(true))

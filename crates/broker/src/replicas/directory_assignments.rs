@@ -164,8 +164,9 @@ fn untold_directory(
 
     let is_empty = replica.log.log_end_offset() == 0;
     if is_empty && counts_on_lost_copy(state, broker_id, |directory| is_lost(dirs, directory)) {
-        tracing::warn!(
-            "{0}-{1}: this broker's replica was lost with its log directory and may hold the only committed copy; elect another leader (klamm partition elect-leader {0}:{1} --unclean)",
+        // This usually ends by itself. Only the controller knows whether the election waits, and it reports that.
+        tracing::debug!(
+            "{}-{}: the empty replica that replaces a lost one is not reported until another replica leads",
             topic.name,
             id.partition,
         );

@@ -127,7 +127,8 @@ fn judge_elections(survey: &Survey) -> Option<Finding> {
             "No online replica is known to have all committed records, and an offline broker may have the most \
              complete log. Example: {first}."
         ))
-        .step("start those brokers; only if their disks are lost, elect the most complete remaining replica:")
+        .step("start those brokers, on new disks if necessary; only if one cannot return, or the election still waits \
+            for it, elect the most complete remaining replica, which may lose records:")
         .run(format!(
             "klamm partition elect-leader --unclean {}{}:{}",
             end_of_options(&first.topic),

@@ -82,24 +82,27 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
         )
     };
 
-    if let Some(first) = health.offline.first() {
-        findings.push(
-            Finding::new(Critical, "partitions-offline", counted(&health.offline, "no leader"))
-                .because(format!(
-                    "They cannot be read or written, because no in-sync replica is available. {}",
-                    absent(&health.offline)
-                ))
-                .run("klamm partition list-offline")
-                .step(
-                    "start the listed brokers; only if their disks are lost, force an election, which loses records:",
-                )
+    if !health.offline.is_empty() {
+        let what = counted(&health.offline, "no leader");
+        let finding = Finding::new(Critical, "partitions-offline", what)
+            .because(format!(
+                "They cannot be read or written, because no in-sync replica is available. {}",
+                absent(&health.offline)
+            ))
+            .run("klamm partition list-offline")
+            .step("start the listed brokers, on new disks if necessary; this shows what an election still waits for:")
+            .run("klamm cluster health");
+        findings.push(match forcible_election(picture) {
+            Some(name) => finding
+                .step("only if a broker cannot return, force an election, which may lose records:")
                 .run(format!(
                     "klamm partition elect-leader --unclean {}{}:{}",
-                    end_of_options(&first.topic),
-                    first.topic,
-                    first.partition
+                    end_of_options(&name.topic),
+                    name.topic,
+                    name.partition
                 )),
-        );
+            None => finding,
+        });
     }
 
     let lacking = [
@@ -133,6 +136,18 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
 
     findings.extend(displaced_leaders(picture));
     findings
+}
+
+/// Returns a partition without a leader that has one replica on an unavailable broker, and another that could lead in
+/// its place. Only such a partition is known to gain from an unclean election.
+fn forcible_election(picture: &Picture) -> Option<TopicPartition> {
+    let serving = serving(picture);
+    picture.partitions().find_map(|(name, partition)| {
+        let replicas = partition.replicas.iter();
+        let serving_count = replicas.filter(|id| serving.contains(id)).count();
+        let is_split = (1..partition.replicas.len()).contains(&serving_count);
+        (partition.leader.is_none() && is_split).then_some(name)
+    })
 }
 
 fn replaced_voter(picture: &Picture, id: i32) -> Finding {

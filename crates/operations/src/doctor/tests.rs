@@ -352,11 +352,26 @@ fn unsafe_topics_get_their_command() {
 fn a_topic_that_begins_with_a_hyphen_is_no_option() {
     let picture = cluster(&[], &[("-x", &[1], &[])]);
     assert!(settings::judge_topics(&picture, &settings(&[]))[0].mend[0].contains(" --topic=-x "));
-    let offline = &partitions::judge(&picture, &BTreeMap::new())[0];
+    let picture = cluster(&[2], &[("-x", &[1, 2], &[])]);
+    let offline = &partitions::judge(&picture, &BTreeMap::new())[1];
     assert_eq!(
         offline.mend.last().unwrap(),
         "klamm partition elect-leader --unclean -- -x:0"
     );
+}
+
+#[test]
+fn an_unclean_election_is_advised_only_where_it_replaces_an_unavailable_broker() {
+    let is_advised = |fenced: &[i32], replicas: &[i32]| {
+        let picture = cluster(fenced, &[("t", replicas, &[])]);
+        let findings = partitions::judge(&picture, &BTreeMap::new());
+        let mut steps = findings.iter().flat_map(|finding| &finding.mend);
+        steps.any(|step| step.contains("--unclean"))
+    };
+    assert!(is_advised(&[2], &[1, 2]));
+    assert!(!is_advised(&[], &[1, 2]), "the election is under way");
+    assert!(!is_advised(&[2], &[2]), "there is no other replica");
+    assert!(!is_advised(&[1, 2], &[1, 2]), "no replica could lead");
 }
 
 #[test]

@@ -11,8 +11,9 @@ use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
 An offline partition recovers when one of its in-sync or eligible leader
-replicas comes back. If none ever will, klamm partition elect-leader --unclean
-elects an out-of-sync replica, which loses records.
+replicas comes back. klamm cluster health shows which brokers an election waits
+for. Only if they cannot return, klamm partition elect-leader --unclean elects
+another replica, which may lose records.
 
 Examples:
   klamm partition list-offline
