@@ -158,6 +158,7 @@ class State(Case):
 
     def test_a_letter_that_is_too_large_takes_no_other_with_it(self):
         self.configure("errors.deadletterqueue.topic.name=dlq.jobs errors.deadletterqueue.copy.record.enable=true")
+        self.sh("klamm config set --topic dlq.jobs compression.type=uncompressed")
         jobs = ["reject-1", LARGE, "reject-2"]
         self.enqueue(jobs, COMPRESSING)
         self.finish(jobs)
