@@ -35,6 +35,9 @@ pub(crate) const RESERVING_SEGMENT_BYTES_MIN: u64 = 2 << 20;
 /// The most bytes that are reserved ahead of a segment's end.
 pub(crate) const RESERVED_BYTES_MAX: u64 = 8 << 20;
 
+/// Blocks are reserved ahead only on a disk that has so many times their size free.
+pub(crate) const RESERVING_SPACE_FACTOR: u64 = 16;
+
 /// Producers in a log's summary. A log with more is opened from its files.
 pub(crate) const SUMMARY_PRODUCERS_MAX: usize = 256;
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::bounds::ROOM_BYTES_MIN;
 use crate::disk::Disk;
+use crate::disk::free_space::FreeSpace;
 use crate::error::{SYNC, StorageError};
 use crate::journal::Journal;
 use crate::sync::{Mutex, rank};
@@ -41,6 +42,7 @@ pub(crate) struct Volume {
     strays: Mutex<Vec<PathBuf>>,
     /// It is set once the journal of the last run has been replayed.
     pub(crate) journal: OnceLock<Arc<Journal>>,
+    pub(crate) free_space: FreeSpace,
 }
 
 impl Volume {
@@ -55,6 +57,7 @@ impl Volume {
             has_deleted_files: AtomicBool::new(false),
             strays: Mutex::default(),
             journal: OnceLock::new(),
+            free_space: FreeSpace::default(),
         }
     }
 

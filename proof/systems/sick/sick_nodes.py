@@ -144,24 +144,30 @@ def fall_sick(cluster: Cluster, clients: list[Client], work: Path, kind: str, ro
 
 
 def last_replica(cluster: Cluster, work: Path) -> list[str]:
-    """A partition whose only replica is on a nearly full disk goes on."""
+    """A partition whose only replica is on a nearly full disk keeps its leader, and rejects only writes."""
     # A node that has just been sick leads nothing, so no event would show that it gives way.
     node = place(cluster, work, "leader")
     cluster.klamm("topic", "create", "single", "--partitions", 3, "--replication-factor", 1)
-    begin = time.time()
+    produce = [KLAMM, "produce", "single", "-b", BOOTSTRAP, "--property", "request.timeout.ms=2000"]
+    produce += ["--property", "delivery.timeout.ms=5000", "--partition"]
+    own = [str(at) for at, partition in enumerate(cluster.partitions("single")) if partition["leader"] == node.id]
+    begin, faults = time.time(), []
     with node.filled(30):
         until(
             lambda: any("is stepping down" in it["text"] for it in cluster.events_since(begin)),
             seconds=120,
             what="it to give way",
         )
-        for partition in range(3):
-            produce = [KLAMM, "produce", "single", "--partition", str(partition), "-b", BOOTSTRAP]
-            subprocess.run(produce, input=b"x\n", check=True, timeout=30)
+        for partition in own:
+            rejected = subprocess.run([*produce, partition], input=b"x\n", capture_output=True, check=False, timeout=30)
+            if b"KAFKA_STORAGE_ERROR" not in rejected.stderr:
+                faults.append(f"partition {partition} did not reject a record")
+    for partition in own:
+        subprocess.run([*produce, partition], input=b"x\n", check=True, timeout=30)
     cluster.klamm("topic", "delete", "single")
     cluster.wait_until_healthy()
-    print("last-replica takes records on a nearly full disk", flush=True)
-    return [it["text"] for it in cluster.events_since(begin) if "no leader" in it["text"]]
+    print("last-replica keeps its leader on a nearly full disk", flush=True)
+    return faults + [it["text"] for it in cluster.events_since(begin) if "no leader" in it["text"]]
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-//! Judges the room on a disk, and measures how fast it shrinks.
+//! Judges the room on a disk, and measures how fast it shrinks. All thresholds on free space are here.
 
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ pub(crate) struct Room {
 impl Room {
     /// Takes a measurement. `free_bytes_min` is `klamm.disk.free.bytes.min`.
     pub(crate) fn measured(&mut self, now_ms: i64, space: Space, free_bytes_min: u64) {
-        self.limit_bytes = limit_bytes(space, free_bytes_min);
+        self.limit_bytes = limit_bytes(space.total_bytes, free_bytes_min);
         // The mark for a full disk stays well below the limit.
         let full_bytes = FULL_DISK_BYTES.min(self.limit_bytes / 4);
 
@@ -61,6 +61,11 @@ impl Room {
         self.state
     }
 
+    /// Returns the free space below which the disk is nearly full.
+    pub(crate) fn limit_bytes(&self) -> u64 {
+        self.limit_bytes
+    }
+
     pub(crate) fn space(&self) -> Option<Space> {
         self.space
     }
@@ -84,12 +89,41 @@ impl Room {
 
 /// Returns the free space from which a volume is healthy, even if it was nearly full before.
 pub(crate) fn healthy_bytes_min(space: Space, free_bytes_min: u64) -> u64 {
-    with_margin(limit_bytes(space, free_bytes_min))
+    with_margin(limit_bytes(space.total_bytes, free_bytes_min))
+}
+
+/// Returns the free space below which deleted data is removed without delay. It is above the limit, so that such data
+/// never makes a disk nearly full.
+pub(crate) fn wanted_bytes(total_bytes: u64, free_bytes_min: u64) -> u64 {
+    2 * limit_bytes(total_bytes, free_bytes_min)
+}
+
+/// The source of records that are to be appended.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Writer {
+    /// A producer or a mirror. It is stopped once the disk is nearly full.
+    Client,
+    /// A follower. It is stopped much later, so that it stays in sync while leaders with equal disks stop their clients.
+    Follower,
+}
+
+impl Writer {
+    /// Returns the free space that a volume must have for an append of `bytes`.
+    pub(crate) fn needed_bytes(self, total_bytes: u64, free_bytes_min: u64, bytes: u64) -> u64 {
+        let limit = limit_bytes(total_bytes, free_bytes_min);
+        match self {
+            // Some file systems report no size.
+            _ if limit == 0 => 0,
+            // On a small volume, one batch can be larger than the limit.
+            Self::Client => limit.max(limit / 2 + bytes),
+            Self::Follower => limit / 8 + bytes,
+        }
+    }
 }
 
 /// The limit is at most 5 % of the volume, so that a small one is not always nearly full.
-fn limit_bytes(space: Space, free_bytes_min: u64) -> u64 {
-    free_bytes_min.min(space.total_bytes / 20)
+fn limit_bytes(total_bytes: u64, free_bytes_min: u64) -> u64 {
+    free_bytes_min.min(total_bytes / 20)
 }
 
 fn with_margin(bytes: u64) -> u64 {
@@ -133,6 +167,18 @@ mod tests {
             "a small volume keeps 5 %"
         );
         assert_eq!(states(1000, 0, [0]), [Well], "the setting turns it off");
+    }
+
+    #[test]
+    fn producers_need_one_gibibyte_on_a_large_disk_and_a_share_of_a_small_one() {
+        const MIB: u64 = 1 << 20;
+        let needed_mib = |total_mib: u64, batch_mib: u64| {
+            Writer::Client.needed_bytes(total_mib * MIB, 1024 * MIB, batch_mib * MIB) / MIB
+        };
+        assert_eq!(needed_mib(250_000, 1), 1024);
+        assert_eq!(needed_mib(200, 1), 10);
+        assert_eq!(needed_mib(200, 20), 25);
+        assert_eq!(needed_mib(0, 1), 0);
     }
 
     #[test]

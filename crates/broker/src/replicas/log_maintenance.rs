@@ -13,6 +13,7 @@ use klamm_replica::FetchKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::condition::room::wanted_bytes;
 use crate::environment::TaskThread;
 use crate::replicas::partition::{Partition, TopicFeature};
 use crate::replicas::replication::key_of;
@@ -20,6 +21,9 @@ use crate::replicas::{Replicas, cleaner, trash};
 
 /// How often files whose deletion is due are looked for.
 const SWEEP_MS: i64 = 1000;
+
+/// How often retention is applied while a disk is low on space.
+const URGENT_RETENTION_MS: i64 = 2000;
 
 /// The bounds of the time between two looks for logs that are due for a flush by time.
 const FLUSH_PERIOD_MS: RangeInclusive<i64> = 10..=1000;
@@ -58,6 +62,12 @@ const TASKS: &[PeriodicTask] = &[
         interval_ms: |replicas| replicas.node().config().log_retention_check_interval_ms,
         first_delay_ms: |replicas| replicas.node().config().log_initial_task_delay_ms,
         work: delete_old_segments,
+    },
+    PeriodicTask {
+        name: "retention on a disk that fills up",
+        interval_ms: |_| URGENT_RETENTION_MS,
+        first_delay_ms: |_| URGENT_RETENTION_MS,
+        work: delete_old_segments_if_space_is_low,
     },
     PeriodicTask {
         name: "recovery point and log start offset checkpoint",
@@ -239,6 +249,17 @@ fn checkpoint_interval_ms(replicas: &Replicas) -> i64 {
     let recovery_points = config.log_flush_offset_checkpoint_interval_ms;
     let log_starts = config.log_flush_start_offset_checkpoint_interval_ms;
     i64::from(recovery_points.min(log_starts))
+}
+
+/// An operator who shortens the retention to free a disk must not wait for `log.retention.check.interval.ms`.
+fn delete_old_segments_if_space_is_low(context: &MaintenanceContext) {
+    let node = context.replicas.node();
+    let free_bytes_min = node.config().klamm_disk_free_bytes_min.max(0) as u64;
+    let disks = node.condition().disks();
+    let mut spaces = disks.iter().filter_map(|disk| disk.space);
+    if spaces.any(|space| space.usable_bytes < wanted_bytes(space.total_bytes, free_bytes_min)) {
+        delete_old_segments(context);
+    }
 }
 
 fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext) {

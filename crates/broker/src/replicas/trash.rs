@@ -20,6 +20,7 @@ use klamm_protocol::extensions::hold_deleted_topic_response::{
 };
 use klamm_protocol::{Encode, Uuid, Writer};
 
+use crate::condition::room::wanted_bytes;
 use crate::controller::config_rules::values;
 use crate::controller::{DeletedResource, Deletion};
 use crate::events::{Event, EventKind};
@@ -268,10 +269,8 @@ pub(super) fn sweep(replicas: &Replicas) {
         replicas.note_storage_error(&error);
     }
 
-    // Twice the room at which a disk counts as nearly full, so that the trash never makes a broker sick.
     let free_bytes_min = node.config().klamm_disk_free_bytes_min.max(0) as u64;
-    let bytes_wanted =
-        |total_bytes: u64| (2 * free_bytes_min.min(total_bytes / 20)).max(ROOM_BYTES_MIN);
+    let bytes_wanted = |total_bytes| wanted_bytes(total_bytes, free_bytes_min).max(ROOM_BYTES_MIN);
     for directory in dirs.directories() {
         let count = dirs.trash().free_room(directory, bytes_wanted, now_ms);
         if count > 0 {

@@ -9,6 +9,7 @@ use klamm_protocol::{ErrorCode, Request};
 use klamm_records::{BatchBuilder, NewRecord};
 
 use crate::cluster::replicated::ReplicatedTopic;
+use crate::storage::nearly_full::filled;
 
 /// Asks the running nodes until one accepts the request. Returns that node and its answer.
 pub(crate) fn accepted<R: Request>(
@@ -107,5 +108,37 @@ fn every_replica_hides_a_transaction_until_the_next_coordinator_aborts_it() {
         (1..=3).all(
             |id| matches!(read_committed(&cluster, id), (2.., true, aborted) if aborted == [producer_id]),
         )
+    });
+}
+
+#[test]
+fn an_open_transaction_ends_on_a_nearly_full_disk() {
+    let (cluster, producer) = filled(|cluster| {
+        assert_eq!(cluster.create_topic(1, "t", 1), ErrorCode::NONE);
+        let find = FindCoordinatorRequest {
+            key: "id".into(),
+            key_type: 1,
+            ..Default::default()
+        };
+        accepted(cluster, &find, 3, |answer| answer.error_code);
+        let init = InitProducerIdRequest {
+            transactional_id: Some("id".into()),
+            transaction_timeout_ms: 600_000,
+            ..Default::default()
+        };
+        let (_, producer) = accepted(cluster, &init, 5, |answer| answer.error_code);
+        produce(cluster, producer.producer_id, producer.producer_epoch);
+        producer
+    });
+
+    let end = EndTxnRequest {
+        transactional_id: "id".into(),
+        producer_id: producer.producer_id,
+        producer_epoch: producer.producer_epoch,
+        committed: true,
+    };
+    accepted(&cluster, &end, 5, |answer| answer.error_code);
+    cluster.until("the record is committed", || {
+        read_committed(&cluster, 1) == (2, true, Vec::new())
     });
 }

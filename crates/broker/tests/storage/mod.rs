@@ -6,6 +6,7 @@ mod fetches;
 mod formatting;
 mod idle_partitions;
 mod isolation;
+pub(crate) mod nearly_full;
 mod replicas;
 mod starts;
 mod throttled_cleaner;

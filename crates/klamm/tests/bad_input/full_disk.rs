@@ -33,8 +33,12 @@ impl SmallVolume {
 
     /// Starts a broker with the default settings for free disk space.
     fn start_broker(&self) -> Broker {
+        self.start_broker_with(&[])
+    }
+
+    fn start_broker_with(&self, options: &[&str]) -> Broker {
         let mut start = on_real_disk(command(&["start", "--listen=127.0.0.1:0", "--data"]));
-        start.arg(self.path("data"));
+        start.arg(self.path("data")).args(options);
         Broker::run(start)
     }
 
@@ -59,7 +63,8 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
     let volume = SmallVolume::mount();
     let ballast = volume.path("ballast");
     fs::write(&ballast, vec![1; 3 << 20]).unwrap();
-    let broker = volume.start_broker();
+    // By default the producer would be stopped before an append fails.
+    let broker = volume.start_broker_with(&["--set=klamm.disk.free.bytes.min=0"]);
     broker.out(&["topic", "create", "t"]);
     let lines: String = (0..8000)
         .map(|number| format!("{number} {}\n", "x".repeat(1000)))

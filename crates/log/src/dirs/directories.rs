@@ -12,7 +12,7 @@ use thiserror::Error;
 use super::LogDirectory;
 use super::listener::Listener;
 use crate::checkpoint::MetaProperties;
-use crate::disk::Disk;
+use crate::disk::{Disk, Space};
 use crate::error::StorageError;
 use crate::files::open_files::{OpenFiles, SparingDisk};
 use crate::volume::Volume;
@@ -105,6 +105,13 @@ impl Directories {
     pub(super) fn containing(&self, path: &Path) -> Option<&Arc<LogDirectory>> {
         self.iter()
             .find(|directory| path.starts_with(directory.path()))
+    }
+
+    /// Passes a measurement on to the appends in a directory, which would not notice other programs' writes.
+    pub fn note_space(&self, directory: &Arc<LogDirectory>, space: Space) {
+        if self.iter().any(|own| Arc::ptr_eq(own, directory)) {
+            self.volume(directory).free_space.set(space);
+        }
     }
 
     pub(super) fn volume(&self, directory: &LogDirectory) -> Arc<Volume> {

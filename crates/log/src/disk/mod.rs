@@ -10,6 +10,7 @@
 //! - data is durable after [`File::sync_data`], a name (created, renamed, removed) after [`Disk::sync_dir`]
 //!   of its folder.
 
+pub(crate) mod free_space;
 mod page_cache;
 mod real;
 pub mod simulated;

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 
 use crate::checkpoint::PARTITION_METADATA_FILE;
-use crate::disk::{Access, Disk, File, waiting};
+use crate::disk::{Access, Disk, File, Space, waiting};
 use crate::error::{SYNC, StorageError};
 use crate::files::open_files::OpenFiles;
 use crate::journal::Journal;
@@ -87,6 +87,17 @@ impl PartitionDir {
 
     pub(crate) fn volume(&self) -> &Volume {
         &self.volume
+    }
+
+    /// See [`FreeSpace::take`](crate::disk::free_space::FreeSpace::take).
+    pub(crate) fn take_space(
+        &self,
+        bytes: u64,
+        needed_bytes: impl Fn(u64) -> u64,
+    ) -> Result<(), Space> {
+        let volume = &self.volume;
+        let free_space = &volume.free_space;
+        free_space.take(&*self.disk, volume.path(), bytes, needed_bytes)
     }
 
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
@@ -497,6 +508,10 @@ impl SegmentFile {
 
     pub(crate) fn error(&self, operation: &'static str, source: std::io::Error) -> StorageError {
         StorageError::new(operation, &self.path(), source)
+    }
+
+    pub(crate) fn home(&self) -> &PartitionDir {
+        &self.home
     }
 
     pub(crate) fn is_deleted(&self) -> bool {

@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use super::batches::{Batches, OneBatch};
 use super::{LockedState, Log};
+use crate::disk::Space;
 use crate::error::StorageError;
 use crate::files::FileHandle;
 use crate::index::TransactionIndex;
@@ -149,6 +150,15 @@ pub struct LogWriter<'a> {
 }
 
 impl<'a> LogWriter<'a> {
+    /// Counts the `bytes` of a coming append, if the disk has the free space that `needed_bytes` returns for the size
+    /// of its volume. Most calls do not touch the disk.
+    ///
+    /// # Errors
+    /// The volume's present space, if that is too little.
+    pub fn take_space(&self, bytes: u64, needed_bytes: impl Fn(u64) -> u64) -> Result<(), Space> {
+        self.log.home.take_space(bytes, needed_bytes)
+    }
+
     /// Appends batches that passed validation, giving them offsets from the log end on. All or none are
     /// appended. Several batches are written with one call. Lost offsets are never reused.
     pub fn append_as_leader(

@@ -4,10 +4,11 @@ use std::io::IoSlice;
 use std::sync::atomic::Ordering;
 
 use super::{Segment, UNKNOWN_TIMESTAMP};
-use crate::bounds::{RESERVED_BYTES_MAX, RESERVING_SEGMENT_BYTES_MIN};
+use crate::bounds::{RESERVED_BYTES_MAX, RESERVING_SEGMENT_BYTES_MIN, RESERVING_SPACE_FACTOR};
 use crate::config::LogConfig;
 use crate::disk;
 use crate::error::StorageError;
+use crate::files::PartitionDir;
 use crate::index::TimestampOffset;
 
 /// The details that a segment needs about an appended batch.
@@ -43,14 +44,24 @@ impl Appender {
     }
 
     /// Reserves more blocks if another append of `bytes` at `size` would go beyond the reserved ones.
-    fn reserve_ahead(&mut self, file: &dyn disk::File, size: u64, bytes: u64, config: &LogConfig) {
+    fn reserve_ahead(
+        &mut self,
+        home: &PartitionDir,
+        file: &dyn disk::File,
+        size: u64,
+        bytes: u64,
+        config: &LogConfig,
+    ) {
         // The last part of a segment is not reserved, so that a full one has no blocks to free. On a volume that
         // discards freed blocks, that would hold the appending thread behind all writes to the device.
         let limit = config.segment_bytes - step_at(config.segment_bytes);
         if self.reserved_to < (size + bytes).min(limit) {
             self.reserved_to = (size + step_at(size)).min(limit);
-            if self.reserved_to > size {
-                file.reserve(size, self.reserved_to - size);
+            let step = self.reserved_to.saturating_sub(size);
+            // Reserved blocks must not use up the last space of a disk.
+            let needed_bytes = |_| RESERVING_SPACE_FACTOR * step;
+            if step > 0 && home.take_space(step, needed_bytes).is_ok() {
+                file.reserve(size, step);
             }
         }
     }
@@ -118,7 +129,7 @@ impl Segment {
             self.end.store(last.last_offset + 1, position as i64);
         }
         if self.reserves_blocks() {
-            appender.reserve_ahead(&*file, position, position - start, config);
+            appender.reserve_ahead(self.log.home(), &*file, position, position - start, config);
         }
         Ok(())
     }

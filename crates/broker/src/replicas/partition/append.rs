@@ -12,6 +12,7 @@ use klamm_records::{AcceptedBatch, EndTxnMarker};
 use super::acks::AckCondition;
 use super::flush::own_offset;
 use super::{Acks, AppendInfo, DueFlushes, Leadership, Partition};
+use crate::condition::room::Writer;
 use crate::environment::Help;
 
 /// Why a batch was not appended.
@@ -130,6 +131,12 @@ impl Appender<'_> {
         due_flushes: &mut DueFlushes,
     ) -> Result<AppendInfo, AppendError> {
         let partition = self.partition;
+        // A follower skips this, since it has to point the client to the leader.
+        if partition.leadership().is_here {
+            let admitted = partition.disk_space().admit(Writer::Client, batch.size());
+            admitted.map_err(klamm_log::AppendError::Storage)?;
+        }
+
         // The relay learns from old records that it may be throttling their producer.
         let header = batch.header();
         if partition.is_relayed()

@@ -13,6 +13,7 @@ use klamm_replica::Position;
 
 use super::role::RoleGuard;
 use super::{Leadership, Partition};
+use crate::condition::room::Writer;
 
 /// A partition's part of a leader's Fetch response.
 #[derive(Debug, Clone, Copy)]
@@ -201,7 +202,12 @@ impl<'a> Follower<'a> {
         let partition = self.partition;
         let now_ms = partition.environment.clock.now_ms();
         let append = || log.append_as_follower(fetched.records, leader_epoch, now_ms);
-        let mut appended = append();
+        // A follower that is short of space is treated as one on a full disk, and leaves the ISR.
+        let mut appended = partition
+            .disk_space()
+            .admit_copies(Writer::Follower, fetched.records)
+            .map_err(AppendError::from)
+            .and_then(|()| append());
         if let Err(AppendError::UnexpectedOffset {
             found,
             log_end_offset,

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::role::RoleGuard;
 use super::truncate::TruncatedRecords;
 use super::{AppendError, Leadership, Partition};
+use crate::condition::room::Writer;
 
 /// How often a leader that has truncated checks whether its followers have too.
 const FOLLOWERS_POLL: Duration = Duration::from_millis(10);
@@ -119,6 +120,10 @@ impl MirrorWriter<'_> {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         }
         leadership.check_isr(&partition.settings())?;
+        partition
+            .disk_space()
+            .admit_copies(Writer::Client, batches)
+            .map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;
 
         let log = partition.log();
         let appended = log.append_as_mirror(batches, end_offset, leader_epoch, now_ms);

@@ -21,6 +21,7 @@ mod append;
 mod background_sync;
 mod batch_reader;
 mod configured_log;
+mod disk_space;
 mod early_acks;
 mod fetch;
 mod fetched;
@@ -52,7 +53,7 @@ use klamm_log::{Log, LogDirs, TopicPartition};
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::Uuid;
 
-pub(crate) use acks::{Acks, AppendInfo};
+pub(crate) use acks::{Acks, AppendInfo, SyncingEnd};
 pub(crate) use append::{AppendError, TransactionRules};
 pub(crate) use batch_reader::LogReadError;
 pub(crate) use fetched::{FetchedPartition, Isolation, LogFile, Reader};
@@ -70,6 +71,7 @@ use self::acks::AckWaiter;
 use self::append::Appender;
 use self::batch_reader::BatchReader;
 use self::configured_log::{Configurator, ConfiguredLog};
+use self::disk_space::DiskSpace;
 use self::early_acks::{EarlyAckState, EarlyAcks};
 use self::fetch::FetchReader;
 use self::flush::{FlushState, Flusher};
@@ -276,6 +278,10 @@ impl Partition {
 
     pub(crate) fn repairs(&self) -> RepairTracker<'_> {
         RepairTracker { partition: self }
+    }
+
+    fn disk_space(&self) -> DiskSpace<'_> {
+        DiskSpace { partition: self }
     }
 
     pub(crate) fn storage_errors(&self) -> StorageErrors<'_> {

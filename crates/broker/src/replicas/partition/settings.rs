@@ -27,6 +27,8 @@ pub(crate) struct PartitionSettings {
     pub(crate) replica_lag_time_max_ms: i64,
     /// `klamm.durable.writes.enable`.
     pub(crate) has_durable_writes: bool,
+    /// `klamm.disk.free.bytes.min`.
+    pub(crate) free_bytes_min: u64,
     /// Leaders whose followers that are out of sync get no more than a bound allows.
     pub(crate) throttled_leaders: ThrottledReplicas,
     /// Followers that fetch no more than a bound allows while they are behind.
@@ -79,6 +81,7 @@ impl PartitionSettings {
             ),
             replica_lag_time_max_ms: broker.replica_lag_time_max_ms,
             has_durable_writes: broker.klamm_durable_writes_enable,
+            free_bytes_min: broker.klamm_disk_free_bytes_min.max(0) as u64,
             topic: Arc::new(topic),
             mirror: None,
         }

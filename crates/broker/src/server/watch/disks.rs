@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use klamm_controller::Health;
-use klamm_log::LogDirectory;
 use klamm_log::disk::{Access, Disk, Space};
+use klamm_log::{LogDirectory, LogDirs};
 use klamm_protocol::Uuid;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -242,11 +242,12 @@ impl WatchedDisk {
         probe.is_syncing.store(false, Relaxed);
 
         let is_refusing = self.refused_ms.is_some();
+        let log_dirs = broker.replicas().log_dirs().clone();
         let work = move || {
             if is_refusing {
                 probe.try_new_file(&*disk);
             }
-            let _ = done.send(probe.run(&*disk, writes, reserve_bytes));
+            let _ = done.send(probe.run(&*disk, &log_dirs, writes, reserve_bytes));
         };
         broker.environment().executors.run_watching(Box::new(work));
     }
@@ -338,8 +339,13 @@ impl WatchedDisk {
 
         let what = match self.state() {
             DiskState::Well => return String::new(),
+            DiskState::NearlyFull if self.has_replicas => format!(
+                "nearly full: {}. Producers' writes are rejected below {} MiB",
+                room(),
+                self.room.limit_bytes().div_ceil(1 << 20)
+            ),
             DiskState::NearlyFull => format!("nearly full: {}", room()),
-            DiskState::Full if self.room.state() == DiskState::Full => format!("full: {}", room()),
+            DiskState::Full if self.room.state() != DiskState::Well => format!("full: {}", room()),
             DiskState::Full => format!(
                 "full: {} fail, although the disk reported free space a moment ago. Check its free space, \
                  inodes and quotas, and the open file limit",
@@ -378,13 +384,20 @@ impl WatchedDisk {
 
 impl Probe {
     /// Only the time counts, and the room. Errors take a directory offline where its logs meet them.
-    fn run(&self, disk: &dyn Disk, writes: bool, reserve_bytes: u64) -> Option<Space> {
+    fn run(
+        &self,
+        disk: &dyn Disk,
+        log_dirs: &LogDirs,
+        writes: bool,
+        reserve_bytes: u64,
+    ) -> Option<Space> {
         let dir = self.directory.path();
         if writes && self.write(disk).is_ok() {
             self.has_probe_file.store(true, Relaxed);
         }
 
         let space = disk.space(dir).ok()?;
+        log_dirs.directories().note_space(&self.directory, space);
         if self.has_metadata {
             self.keep_reserve(disk, space, reserve_bytes);
         }

@@ -255,8 +255,8 @@ impl Trash {
         })
     }
 
-    /// Removes folders before they expire, until the directory has the room that `bytes_wanted` returns for the size
-    /// of its volume. Returns their number.
+    /// Removes the files of deleted segments, and then folders, before they expire, until the directory has the room
+    /// that `bytes_wanted` returns for the size of its volume. Returns the number of folders.
     pub fn free_room(
         &self,
         directory: &Arc<LogDirectory>,
@@ -267,9 +267,13 @@ impl Trash {
             let space = self.disk.space(directory.path());
             space.is_ok_and(|space| space.usable_bytes < bytes_wanted(space.total_bytes))
         };
-        if self.contents.lock().folders.is_empty() || !lacks_room() {
+        if !directory.is_online() || !lacks_room() {
             return 0;
         }
+
+        // Segments go first, because they cannot be undeleted anyway.
+        let removed_files = self.remove_deleted_files(directory, i64::MAX);
+        let _ = self.directories.on(directory, removed_files);
 
         let is_here = |folder: &ExpiringFolder| {
             Arc::ptr_eq(&folder.directory, directory) && folder.error.is_none()
