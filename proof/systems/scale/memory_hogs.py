@@ -185,16 +185,21 @@ LOADS: dict[str, Callable[[Trial], None]] = {
 }
 
 
-class CompactingNode(LimitedNode):
+class HoggedNode(LimitedNode):
     def settings(self, node: int) -> dict[str, object]:
-        return super().settings(node) | {"log.cleaner.backoff.ms": 300, "log.initial.task.delay.ms": 300}
+        # The default for connections follows the open file limit, and may be below the size of a load.
+        return super().settings(node) | {"log.cleaner.backoff.ms": 300, "max.connections": 10_000}
+
+    def command(self, node: int) -> list[object]:
+        """The loads wait for log lines below the default level."""
+        return [*super().command(node), "--verbose"]
 
 
 def run_load(name: str, ordinary: list[Request]) -> list[str]:
     """Prints the measurements and returns the violations."""
     violations = []
     with memory_cgroup(LIMIT_BYTES) as cgroup, ExitStack() as sockets:
-        node = CompactingNode(cgroup, has_budget=True)
+        node = HoggedNode(cgroup, has_budget=True)
         trial = Trial(node, sockets)
         try:
             node.start()
