@@ -69,6 +69,13 @@ pub(crate) struct TransactionSeal {
     pub(crate) crc: u32,
 }
 
+impl TransactionSeal {
+    /// Whether an index with these running checksums begins with the sealed entries.
+    fn covers(self, checksums: &[u32]) -> bool {
+        self.count == 0 || checksums.get(self.count - 1) == Some(&self.crc)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct TransactionIndex {
     file: Arc<SegmentFile>,
@@ -137,6 +144,11 @@ impl TransactionIndex {
     /// Whether this process has read or written entries.
     pub(crate) fn has_known_entries(&self) -> bool {
         matches!(&*self.content.lock(), Content::Read(checksums) if !checksums.is_empty())
+    }
+
+    /// Whether the entries that this process has written do not begin with those of `seal`. Reads nothing.
+    pub(crate) fn has_outdated(&self, seal: TransactionSeal) -> bool {
+        matches!(&*self.content.lock(), Content::Read(checksums) if !seal.covers(checksums))
     }
 
     /// Returns the seal of all entries.
@@ -367,8 +379,7 @@ impl TransactionIndex {
         for entry in bytes.as_chunks::<ENTRY_BYTES>().0 {
             extend_checksums(&mut checksums, entry);
         }
-        let is_sealed = seal.count == 0 || checksums.get(seal.count - 1) == Some(&seal.crc);
-        Ok(if is_sealed {
+        Ok(if seal.covers(&checksums) {
             Content::Read(checksums)
         } else {
             Content::Distrusted

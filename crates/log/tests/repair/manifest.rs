@@ -10,7 +10,7 @@ use klamm_log::{DamageKind, LeaderAppend, LogConfig};
 use klamm_records::BatchBuilder;
 
 use super::{FOLDER, INTACT, Node, files, flip, manifest};
-use crate::support::batch;
+use crate::support::{batch, marker, read_all, transactional};
 
 const HIGH_WATERMARKS: &str = "/data/replication-offset-checkpoint";
 const LOG_STARTS: &str = "/data/log-start-offset-checkpoint";
@@ -350,4 +350,44 @@ fn a_log_that_a_power_loss_has_left_below_its_start_keeps_that_start() {
     let node = Node::start(Node::start(disk).stop(true));
     assert_eq!(node.log().log_end_offset(), 2);
     assert_eq!(node.kinds(), INTACT);
+}
+
+/// A follower appends several batches at once, and so indexes an abort with a later last stable offset than a replay.
+#[test]
+fn a_transaction_index_that_a_recovery_has_rebuilt_is_intact_at_the_next_startup() {
+    const TRANSACTIONS: i32 = 6;
+    let leader = Node::start(SimulatedDisk::seeded(1)).log();
+    let mut node = Node::start(SimulatedDisk::seeded(2));
+    for sequence in 0..TRANSACTIONS {
+        let start_offset = leader.log_end_offset();
+        let client = LeaderAppend::client(0, 0);
+        let coordinator = LeaderAppend::coordinator(0, 0);
+        let appends = [
+            (transactional((9, 0), sequence, &["aborted"]), client),
+            (marker((9, 0), true, 0), coordinator),
+            (batch(0, &["plain"]), client),
+            (transactional((8, 0), sequence, &["committed"]), client),
+            (marker((8, 0), false, 0), coordinator),
+        ];
+        for (batch, append) in appends {
+            leader.append_as_leader(&[batch], append).unwrap();
+        }
+        let fetched = read_all(&leader, start_offset);
+        node.log().append_as_follower(&fetched, 0, 0).unwrap();
+    }
+
+    // The first kill comes after the manifest has listed the flushed segments, and before the recovery point is stored.
+    let end_offset = leader.log_end_offset();
+    for stores_recovery_point in [false, true] {
+        node.log().flush(end_offset).unwrap();
+        let checkpointer = node.dirs.checkpointer();
+        checkpointer.checkpoint_high_watermarks().unwrap();
+        if stores_recovery_point {
+            checkpointer.checkpoint_offsets().unwrap();
+        }
+
+        node = Node::start(node.stop(false));
+        let aborted = node.log().reader().aborted_transactions(0, end_offset);
+        assert_eq!(aborted.unwrap().len(), TRANSACTIONS as usize);
+    }
 }

@@ -21,7 +21,7 @@ use self::listing::Listing;
 use self::plan::SegmentExtent;
 use self::survey::{LogSurvey, StoredFiles};
 use super::manifest::legacy::{self, MarkerFiles};
-use super::manifest::{Manifest, ManifestFile};
+use super::manifest::{Manifest, ManifestFile, SegmentEntry};
 use super::open::LogContents;
 use super::{DamageKind, DamageList, DamagedRange, LastWriter, LogOpening, RecoveryReport};
 use crate::error::StorageError;
@@ -122,7 +122,10 @@ impl<'a> Recovery<'a> {
                     size: segment.size(),
                 });
                 let extents: Vec<SegmentExtent> = extents.collect();
-                plan::conclude(&self.survey, plan, &extents, self.end_damage.as_deref())
+                let mut manifest =
+                    plan::conclude(&self.survey, plan, &extents, self.end_damage.as_deref());
+                withdraw_outdated_seals(&mut manifest, &contents.segments);
+                manifest
             }
             // The files may no longer show these findings to the next attempt.
             Err(_) => plan.manifest,
@@ -226,5 +229,19 @@ impl<'a> Recovery<'a> {
         self.listing = Listing::tidy_and_read(self.home, &mut self.report)?;
         self.survey.segments.clone_from(&self.listing.segments);
         Ok(())
+    }
+}
+
+/// Withdraws the seals of the transaction indexes that the recovery has rebuilt with other bytes, which the next startup
+/// would take for damage. An entry's last stable offset depends on which batches were appended together, and on what
+/// compaction has removed since, so a replay need not repeat it. The manifest's next save seals the new index.
+fn withdraw_outdated_seals(manifest: &mut Manifest, segments: &[Arc<Segment>]) {
+    for segment in segments {
+        if let Some(entry) = manifest.entry(segment.base_offset())
+            && segment.transaction_index().has_outdated(entry.transactions)
+        {
+            let unsealed = SegmentEntry::provisional(entry.offsets.clone(), entry.size);
+            manifest.insert(unsealed);
+        }
     }
 }
