@@ -13,7 +13,6 @@ use klamm_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use klamm_protocol::{ErrorCode, Uuid};
 
 use crate::elections::recovery_state;
-use crate::giving_way::is_leaving;
 use crate::partition_change::{Election, PartitionChange};
 use crate::refusal::Refusal;
 use crate::state::{Controller, Decision};
@@ -75,16 +74,6 @@ impl Controller {
         proposal: &PartitionData,
         records: &mut Vec<MetadataRecord<'static>>,
     ) -> Result<PartitionResult, Refusal> {
-        // Beyond Kafka's protocol, any in-sync replica can ask to leave the ISR. It names itself with a reserved
-        // broker epoch for that.
-        if is_leaving(broker_id, proposal) {
-            self.leave_isr(broker_id, topic, proposal, records)?;
-            return Ok(PartitionResult {
-                partition_index: proposal.partition_index,
-                ..Default::default()
-            });
-        }
-
         let id = TopicIdPartition {
             topic_id: topic.id,
             partition: proposal.partition_index,

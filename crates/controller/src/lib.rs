@@ -61,7 +61,6 @@ pub use best_log::AwaitedLogs;
 pub use config_rules::{ConfigChanges, ConfigRules, EffectiveConfig};
 pub use delegation_tokens::TokenRequest;
 pub use features::{FeatureUpdate, KRaftVersion};
-pub use giving_way::{LEAVING_EPOCH, is_leaving};
 pub use health::Health;
 pub use mutation_quota::MutationQuota;
 pub use refusal::Refusal;

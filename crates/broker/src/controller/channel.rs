@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_controller::{Controller, Decision, Step, is_leaving};
+use klamm_controller::{Controller, Decision, Step};
 use klamm_protocol::extensions::{ReportHealthRequest, ReportHealthResponse};
 use klamm_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
@@ -253,6 +253,7 @@ macro_rules! node_requests {
             }
 
             $(fn cause(&self) -> Cause {
+                #[allow(unused_variables, reason = "a cause may be the same for every request")]
                 let $asked = self;
                 $cause
             })?
@@ -272,29 +273,15 @@ macro_rules! node_requests {
 
 node_requests! {
     AllocateProducerIdsRequest => AllocateProducerIdsResponse, |request, controller, _| controller.allocate_producer_ids(request);
-    AlterPartitionRequest => AlterPartitionResponse, |request, controller, _| controller.alter_partition(request), because isr_cause(request);
+    AlterPartitionRequest => AlterPartitionResponse, |request, controller, _| controller.alter_partition(request), because Cause::Followers;
     AssignReplicasToDirsRequest => AssignReplicasToDirsResponse, |request, controller, _| controller.assign_replicas_to_dirs(request);
     BrokerHeartbeatRequest => BrokerHeartbeatResponse, |request, controller, step| {
         controller.touch(step.now_ms, request);
-        controller.give_way(request).unwrap_or_else(|| controller.heartbeat(request))
+        controller.heartbeat(request)
     }, because heartbeat_cause(request);
     BrokerRegistrationRequest<'static> => BrokerRegistrationResponse, |request, controller, step| controller.register_broker(step, request), because Cause::Registration { broker_id: request.broker_id };
     ControllerRegistrationRequest<'static> => ControllerRegistrationResponse, |request, controller, _| controller.register_controller(request);
     ReportHealthRequest => ReportHealthResponse, |request, controller, step| controller.report_health(step.now_ms, request), because Cause::Sick { broker_id: request.broker_id };
-}
-
-fn isr_cause(request: &AlterPartitionRequest) -> Cause {
-    let broker_id = request.broker_id;
-    let first = request
-        .topics
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-        .next();
-    if first.is_some_and(|proposal| is_leaving(broker_id, proposal)) {
-        Cause::Sick { broker_id }
-    } else {
-        Cause::Followers
-    }
 }
 
 fn heartbeat_cause(request: &BrokerHeartbeatRequest) -> Cause {
@@ -304,9 +291,6 @@ fn heartbeat_cause(request: &BrokerHeartbeatRequest) -> Cause {
             want_shut_down: true,
             ..
         } => Cause::Stop { broker_id },
-        BrokerHeartbeatRequest {
-            want_fence: true, ..
-        } => Cause::Sick { broker_id },
         _ if !request.offline_log_dirs.is_empty() => Cause::FailedDirectory { broker_id },
         _ => Cause::Heartbeat { broker_id },
     }
