@@ -1,8 +1,11 @@
 //! Records on three brokers: acknowledged ones outlive their leader, and replicas become equal again.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use klamm_harness::waiting::until;
+use klamm_log::disk::read_file;
+use klamm_log::disk::simulated::Crash;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -146,6 +149,22 @@ fn a_replica_that_is_not_wanted_leaves_and_comes_again() {
     let mut found = replicated.values(3);
     found.dedup();
     assert_eq!(found, ["before", "[2, 3]", "[1]", "[1, 2, 3]"]);
+}
+
+#[test]
+fn a_moved_replica_is_durable_before_the_old_one_is_deleted() {
+    let mut replicated = ReplicatedTopic::with(&["klamm.durable.writes.enable=false"], "1");
+    replicated.settles();
+    reassign(&replicated, &[1]);
+    replicated.produce_until_acknowledged(1, &"x".repeat(20_000));
+    let (_, records) = replicated.read(1);
+
+    reassign(&replicated, &[2]);
+    replicated.cluster.kill(2);
+    let disk = replicated.cluster.node(2).disk();
+    disk.restart(Crash::Power);
+    let segment = Path::new("/data/t-0/00000000000000000000.log");
+    assert!(read_file(disk, segment, u64::MAX).unwrap() == records);
 }
 
 /// Puts the partition on these nodes, and waits until every node knows that it is there.

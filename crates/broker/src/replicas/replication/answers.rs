@@ -44,9 +44,42 @@ pub(super) struct FollowedPartition {
     pub(super) is_caught_up: bool,
     /// Answers in a row that were errors.
     pub(super) failures: u32,
+    /// The offset below which the records must be durable before a fetch acknowledges them. It is set when the
+    /// replica first catches up, and is 0 unless a reassignment adds the replica.
+    pub(super) required_durable_offset: Option<i64>,
 }
 
 impl FollowedPartition {
+    /// Has a replica that a reassignment adds sync what it has copied. Its next fetch puts it into the ISR, and
+    /// the replicas that it replaces are then deleted.
+    ///
+    /// It syncs only once, because a follower that waits for its disk before each fetch may never reach the
+    /// high watermark of a busy leader.
+    fn note_caught_up(&mut self, replicas: &Replicas) {
+        let partition = &self.partition;
+        self.required_durable_offset.get_or_insert_with(|| {
+            let image = replicas.node().image();
+            let topic = image.topics.by_id(partition.topic_id());
+            let state = topic.and_then(|topic| topic.partition(partition.index()));
+            let node_id = replicas.node().node_id();
+            if state.is_some_and(|state| state.adding_replicas.contains(&node_id)) {
+                partition.log().log_end_offset()
+            } else {
+                0
+            }
+        });
+    }
+
+    /// Whether a fetch from `fetch_offset` would acknowledge records that have to be durable first.
+    fn owes_flush(&self, fetch_offset: i64) -> bool {
+        let required_offset = if self.partition.flusher().owes_flush() {
+            fetch_offset
+        } else {
+            self.required_durable_offset.unwrap_or(0).min(fetch_offset)
+        };
+        self.partition.log().durable_offset() < required_offset
+    }
+
     /// Whether its bytes count against the follower's throttle.
     fn is_throttled(&self, replicas: &Replicas) -> bool {
         replicas.throttles().follower.is_set()
@@ -298,10 +331,9 @@ fn unflushed(
     now_ms: i64,
 ) -> Vec<(FetchKey, Position)> {
     let owes_flush = |(key, position): &(FetchKey, Position)| {
-        followed.get(key).is_some_and(|known| {
-            known.partition.flusher().owes_flush()
-                && known.partition.log().durable_offset() < position.fetch_offset
-        })
+        followed
+            .get(key)
+            .is_some_and(|known| known.owes_flush(position.fetch_offset))
     };
     fetcher.unsent(now_ms).filter(owes_flush).collect()
 }
@@ -505,6 +537,9 @@ fn note_progress(replicas: &Replicas, followed: &mut FollowedPartition, data: &P
         .high_watermark
         .saturating_sub(followed.partition.log().log_end_offset());
     followed.is_caught_up = lag <= 0;
+    if followed.is_caught_up {
+        followed.note_caught_up(replicas);
+    }
     followed.partition.follower().set_lag(lag);
 
     let bytes = records_of(data).len();
@@ -775,6 +810,7 @@ mod tests {
             partition: partition.clone(),
             is_caught_up: true,
             failures: 0,
+            required_durable_offset: None,
         };
         let followed = FollowedByKey::from_iter([(key, known)]);
         let mut fetcher = Fetcher::default();

@@ -319,6 +319,7 @@ impl Task {
                         // A replica that has just joined the ISR must not wait for the throttle.
                         is_caught_up: matches!(self.slot.lane, Lane::InSync(_)),
                         failures: 0,
+                        required_durable_offset: None,
                     };
                     self.fetcher.follow(key, position);
                     self.followed.insert(key, followed);
