@@ -17,6 +17,7 @@ mod replicated;
 mod replication;
 mod scram_input;
 mod settings;
+mod share_state;
 mod stale_metadata;
 mod stragglers;
 mod throttles;

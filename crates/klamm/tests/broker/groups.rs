@@ -235,13 +235,23 @@ fn rejected_records_are_copied_to_the_dead_letter_topic() {
 }
 
 #[test]
-fn a_lossless_group_keeps_a_dead_letter_until_it_is_written_with_its_headers() {
+fn a_dead_letter_is_kept_until_it_is_written_with_its_headers() {
+    keep_a_dead_letter("errors.deadletterqueue.copy.record.enable=true");
+}
+
+#[test]
+fn a_lossless_group_copies_its_records_without_kafkas_setting() {
+    keep_a_dead_letter("klamm.share.dead.letters.lossless=true");
+}
+
+/// Rejects a record before the dead-letter topic exists, in a group that copies records because of `copying`.
+fn keep_a_dead_letter(copying: &str) {
     let data = tempfile::tempdir().unwrap();
     let broker = start_quick(data.path(), &[]);
     let settings = [
         "share.auto.offset.reset=earliest",
         "errors.deadletterqueue.topic.name=dlq.t",
-        "klamm.share.dead.letters.lossless=true",
+        copying,
     ];
     broker.out(&[&["config", "set", "--group", "workers"], &settings[..]].concat());
     broker.klamm_with_input(
@@ -253,7 +263,9 @@ fn a_lossless_group_keeps_a_dead_letter_until_it_is_written_with_its_headers() {
         consumer.next().await.unwrap();
         assert!(consumer.acknowledge(0, Acknowledgement::Reject));
         consumer.close().await.unwrap();
-        // Without the setting, the letter would have been dropped by now.
+        // The status shows the unwritten letter, also once the group has no members.
+        let describe = ["group", "describe", "workers"];
+        until_printed(&broker, &describe, "t-0: the next attempt is made when").await;
         broker.out(&[
             "topic",
             "create",
@@ -285,6 +297,91 @@ fn a_lossless_group_keeps_a_dead_letter_until_it_is_written_with_its_headers() {
             "{letter}"
         );
     }
+}
+
+#[test]
+fn an_oversized_dead_letter_loses_its_value_and_then_its_headers() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    for line in [
+        "topic create dlq.t --config errors.deadletterqueue.group.enable=true --config max.message.bytes=2000 \
+         --config compression.type=uncompressed",
+        "config set --group workers share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.t \
+         errors.deadletterqueue.copy.record.enable=true",
+    ] {
+        broker.out(&Vec::from_iter(line.split(' ')));
+    }
+    let large = "x".repeat(5000);
+    for header in ["trace=7".to_owned(), format!("trace={large}")] {
+        let produce = ["produce", "t", "--key", "k", "--header", &header];
+        broker.klamm_with_input(&produce, large.as_bytes());
+    }
+
+    in_time(async {
+        let mut consumer = worker(&broker, &["t"]);
+        let mut rejected = 0;
+        while rejected < 2 {
+            for record in consumer.next().await.unwrap().iter() {
+                assert!(consumer.acknowledge(record.unwrap().offset, Acknowledgement::Reject));
+                rejected += 1;
+            }
+        }
+        consumer.close().await.unwrap();
+    });
+    let letters = broker.out(&["consume", "dlq.t", "--from-beginning", "-n", "2", "--json"]);
+    let counts = ["klamm-dlq-value-refused", r#""key":"k""#, "trace", "xxx"]
+        .map(|part| letters.matches(part).count());
+    assert_eq!(counts, [2, 2, 1, 0], "{letters}");
+}
+
+#[test]
+fn a_group_without_its_dead_letter_topic_setting_finishes_the_kept_records() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    let set = |setting| broker.out(&["config", "set", "--group", "workers", setting]);
+    set("share.auto.offset.reset=earliest");
+    set("errors.deadletterqueue.topic.name=dlq.missing");
+    broker.klamm_with_input(&["produce", "t"], b"bad\n");
+
+    in_time(async {
+        let mut consumer = worker(&broker, &["t"]);
+        consumer.next().await.unwrap();
+        assert!(consumer.acknowledge(0, Acknowledgement::Reject));
+        consumer.commit().await.unwrap();
+        let describe = ["group", "describe", "workers"];
+        until_printed(&broker, &describe, "t-0: the topic does not exist").await;
+
+        set("errors.deadletterqueue.topic.name=");
+        until_printed(&broker, &describe, "lag 0\n").await;
+    });
+}
+
+#[test]
+fn a_share_group_whose_state_log_is_lost_has_an_unknown_lag_and_then_starts_again() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    let earliest = "share.auto.offset.reset=earliest";
+    broker.out(&["config", "set", "--group", "workers", earliest]);
+    broker.klamm_with_input(&["produce", "t"], b"a\nb\n");
+    let consume = ["consume", "t", "--share", "workers", "-n", "2"];
+    assert_eq!(broker.out(&consume), "a\nb\n");
+    broker.kill();
+
+    let folder = data.path().join("__share_group_state-0");
+    std::fs::write(folder.join("00000000000000000000.log"), b"").unwrap();
+    let broker = start_quick(data.path(), &[]);
+    in_time(until_printed(
+        &broker,
+        &["group", "describe", "workers"],
+        "lag unknown\n",
+    ));
+
+    assert_eq!(broker.out(&consume), "a\nb\n");
+    let events = broker.out(&["cluster", "events", "--kind", "repair"]);
+    assert!(
+        events.contains("share group workers has lost its state for t-0"),
+        "{events}"
+    );
 }
 
 #[test]
