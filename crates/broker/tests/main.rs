@@ -4,6 +4,7 @@
 //! for what its tests reach, and a server reaches the whole crate.
 
 mod cluster;
+mod deleted_users;
 mod golden;
 mod golden_requests;
 mod invariants;

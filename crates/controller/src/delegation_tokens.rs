@@ -2,6 +2,7 @@
 //! the session may manage them, including the right to create one for another owner. This module checks that only
 //! a token's owner or one of its renewers renews or expires it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_metadata::MetadataRecord;
@@ -205,6 +206,22 @@ impl Controller {
             .collect();
         let count = records.len();
         Decision::new(records, count)
+    }
+
+    /// Returns the records that remove the tokens which these users own.
+    pub(crate) fn remove_tokens_of(&self, users: &BTreeSet<&str>) -> Vec<MetadataRecord<'static>> {
+        if users.is_empty() {
+            return Vec::new();
+        }
+
+        let owned = self.image.delegation_tokens.iter().filter(|(_, token)| {
+            let owner = token.owner.split_once(':');
+            owner.is_some_and(|(_, name)| users.contains(name))
+        });
+        owned
+            .take(RECORDS_PER_DECISION_MAX)
+            .map(|(_, token)| removal(token))
+            .collect()
     }
 
     /// Returns the token, if the requester owns it or may renew it.

@@ -1,7 +1,9 @@
 //! AlterUserScramCredentials. A user is altered at most once in a request. The caller has authorized the
 //! request.
+//!
+//! A user's delegation tokens are removed with its last credential. They would otherwise keep the user's access alive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::MetadataRecord;
 use klamm_metadata::security::ScramKey;
@@ -75,23 +77,38 @@ impl Controller {
             results: results.collect(),
             ..Default::default()
         };
-        Decision::new(
-            users.into_values().filter_map(Result::ok).collect(),
-            response,
-        )
+        let mut records = Vec::from_iter(users.into_values().filter_map(Result::ok));
+        let token_removals = self.remove_tokens_of(&self.deleted_users(&records));
+        records.extend(token_removals);
+        Decision::new(records, response)
+    }
+
+    /// Returns the users whose last credential these records remove.
+    fn deleted_users<'r>(&self, records: &'r [MetadataRecord<'static>]) -> BTreeSet<&'r str> {
+        let deleted = records.iter().filter_map(|record| {
+            let MetadataRecord::RemoveUserScramCredential(removed) = record else {
+                return None;
+            };
+            let user: &str = &removed.name;
+            let keeps_another = MECHANISMS.clone().any(|mechanism| {
+                mechanism != removed.mechanism && self.has_credential(user, mechanism)
+            });
+            (!keeps_another).then_some(user)
+        });
+        deleted.collect()
+    }
+
+    fn has_credential(&self, user: &str, mechanism: i8) -> bool {
+        let key = ScramKey {
+            mechanism,
+            user: user.into(),
+        };
+        self.image.scram.get(&key).is_some()
     }
 
     fn deletion(&self, user: &str, mechanism: i8) -> Result<MetadataRecord<'static>, Refusal> {
         check(user, mechanism)?;
-        if self
-            .image
-            .scram
-            .get(&ScramKey {
-                mechanism,
-                user: user.into(),
-            })
-            .is_none()
-        {
+        if !self.has_credential(user, mechanism) {
             let message = "the user has no credential for this mechanism";
             return Err(Refusal::new(ErrorCode::RESOURCE_NOT_FOUND, message));
         }

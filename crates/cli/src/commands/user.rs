@@ -102,7 +102,7 @@ pub(crate) struct List {
     connection: Connection,
 }
 
-/// Delete a user; its ACLs, tokens and open connections are not affected
+/// Delete a user and its delegation tokens, and close its connections; its ACLs remain
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm user delete bob")]
 pub(crate) struct Delete {
