@@ -28,6 +28,7 @@ mod tier;
 mod topic_rules;
 mod transactions;
 mod trash;
+mod version_dependent;
 mod wildcards;
 
 use std::collections::BTreeMap;
@@ -85,7 +86,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 42] = [
+const LATER_CHECKS: [&str; 44] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -117,6 +118,8 @@ const LATER_CHECKS: [&str; 42] = [
     "topic-rule-faulty",
     "wildcard-grants",
     "config-topic-open",
+    "acl-host-spelling",
+    "principal-rule-unanchored",
     "dead-letters-unwritten",
     "dead-letter-topic",
     "share-group-paused",

@@ -11,7 +11,7 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use super::Severity::{Notice, Warning};
 use super::{
     Finding, Patient, Report, have, internal_topics, names, operations, serving, topic_option,
-    wildcards,
+    version_dependent, wildcards,
 };
 use crate::Error;
 use crate::definitions::Settings;
@@ -101,6 +101,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             let brokers: BTreeMap<_, _> = brokers.collect();
             report.findings.extend(judge_brokers(picture, &brokers));
             wildcards::examine(patient, &brokers, &mut report).await;
+            version_dependent::examine(patient, &brokers, &mut report).await;
             report
                 .findings
                 .extend(internal_topics::examine(patient, &brokers).await);
