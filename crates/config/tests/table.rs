@@ -2,7 +2,7 @@
 //!
 //! A line of `data/kafka-4.4.0.txt` is scope, name, type, default (`=value`, `<null>` or `<required>`),
 //! validator, mode, whether it is internal, and the broker's name of a topic's or group's setting; read from
-//! Kafka 4.4.0's `ConfigDef`s.
+//! Kafka 4.4.0's `ConfigDef`s. `data/kafka-4.4.1.txt` has the additions of that release that Klamm knows.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,10 @@ use klamm_config::setting::{Default, Mode, Scope, Setting, Visibility};
 use klamm_config::table::{self, SECTIONS};
 use klamm_config::validity::Validity;
 
-const KAFKA: &str = include_str!("data/kafka-4.4.0.txt");
+const KAFKA: &str = concat!(
+    include_str!("data/kafka-4.4.0.txt"),
+    include_str!("data/kafka-4.4.1.txt")
+);
 
 fn scope(name: &str) -> Scope {
     match name {
@@ -118,7 +121,7 @@ fn the_table_adds_only_settings_of_its_own() {
         Scope::ClientMetrics,
     ]
     .map(public);
-    assert_eq!(counts, [360, 37, 21, 3]);
+    assert_eq!(counts, [361, 37, 21, 3]);
 }
 
 #[test]

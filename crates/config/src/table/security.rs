@@ -57,6 +57,8 @@ settings! { pub(super) SECURITY:
         "How a server's host name is checked; empty does not check it.";
     string "ssl.secure.random.implementation" = null, any, per_broker, moot:
         "Java's random number source for TLS.";
+    int "ssl.max.net.write.buffer.bytes" = "131072", between(65_536, 1_048_576), cluster_wide, moot:
+        "Limit on a connection's unsent replies to TLS key updates; Klamm queues at most one reply.";
     list "ssl.cipher.suites" = "", any, per_broker, done:
         "Cipher suites accepted; empty accepts the defaults.";
     class "ssl.engine.factory.class" = null, any, per_broker, done:
