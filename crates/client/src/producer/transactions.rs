@@ -43,6 +43,9 @@ const INIT_PRODUCER_ID_GOES_ON_SINCE: i16 = 3;
 /// The limit for a request that may have any version.
 const ANY_VERSION: i16 = i16::MAX;
 
+/// Why a commit has failed although its producer may go on.
+const ABORTED_BY_COORDINATOR: &str = "the coordinator has aborted the transaction, for example because transaction.timeout.ms expired";
+
 /// A producer that has no id yet sends this one.
 const NO_IDENTITY: ProducerIdentity = ProducerIdentity { id: -1, epoch: -1 };
 /// From this `transaction.version` on the cluster adds partitions by itself.
@@ -266,10 +269,13 @@ erased!(
 
             let reason = match self.shared.end_transaction(/* committed */ true).await {
                 Err(TransactionError::MustAbort { reason }) => reason,
+                // Kafka 4.4 reports its own abort with this code, and later coordinators as a fence.
                 Err(TransactionError::Refused {
                     code: ErrorCode::INVALID_TXN_STATE,
-                }) => "the coordinator has aborted the transaction, for example because transaction.timeout.ms expired"
-                    .to_owned(),
+                }) => ABORTED_BY_COORDINATOR.to_owned(),
+                Err(TransactionError::Fenced) if self.shared.is_only_aborted().await => {
+                    ABORTED_BY_COORDINATOR.to_owned()
+                }
                 ended => return ended,
             };
             // The commit has certainly failed. Leaving its phase lets the application abort.
@@ -563,6 +569,29 @@ impl ProducerShared {
         let next = self.init_producer_id(Some(identity)).await?;
         self.begin_epoch(next);
         Ok(())
+    }
+
+    /// Returns whether a fenced commit has only met the coordinator's abort. The coordinator then
+    /// takes an abort with the same epoch for a retry. After another producer has taken over, it
+    /// fences that too.
+    async fn is_only_aborted(&self) -> bool {
+        let Some(transactions) = self
+            .transactions
+            .as_ref()
+            .filter(|known| known.adds_partitions())
+        else {
+            return false;
+        };
+        let identity = self.identity();
+        let request = EndTxnRequest {
+            transactional_id: transactions.id().into(),
+            producer_id: identity.id,
+            producer_epoch: identity.epoch,
+            committed: false,
+        };
+        self.ask(&request, ANY_VERSION, |response| response.error_code)
+            .await
+            .is_ok()
     }
 
     /// Announces partitions to a cluster that does not add them by itself.
