@@ -2,7 +2,10 @@
 //!
 //! A consumer gets offsets up to the high watermark, a follower up to the log end. A new leader gives
 //! consumers no end offset until its high watermark has reached the start of its epoch. Otherwise the end
-//! offset could go backwards.
+//! offset could go backwards. Any other replica id shows uncommitted offsets, and so needs CLUSTER_ACTION.
+//!
+//! A sole in-sync replica first lets its running sync finish. A consumer's offsets then cover what `acks=1` has just
+//! acknowledged, as they do on a single Kafka broker.
 //!
 //! A timestamp far below the special ones asks the other way round, for the time at an offset (`metrics/lag.rs`).
 //!
@@ -22,12 +25,14 @@ use klamm_protocol::messages::list_offsets_response::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
+use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::environment::Help;
-use crate::replicas::partition::{Isolation, Partition};
+use crate::replicas::partition::{Isolation, Partition, SyncingEnd};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, RequestError};
+use crate::security::authorization::Resource;
 use crate::tier::{Tier, TierError};
 
 /// From this version on answers tell the leader epoch.
@@ -46,6 +51,9 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const CONSUMER: i32 = -1;
 /// The replica id of a tool that may ask any replica, not only the leader.
 const DEBUGGER: i32 = -2;
+
+/// How long a request waits for syncs. After that, it gets the offsets that are committed so far.
+const SYNC_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// How much of the log is visible: a consumer's isolation level, or `None` for the whole log.
 type View = Option<Isolation>;
@@ -114,6 +122,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         version: context.version,
     };
     let duplicates = duplicates(&request);
+    let is_consumer = request.replica_id == CONSUMER;
+    let is_node = !is_consumer && context.authorize(Operation::ClusterAction, Resource::Cluster);
 
     let mut response = ListOffsetsResponse::default();
     let mut questions = Vec::new();
@@ -122,24 +132,36 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         for asked in &topic.partitions {
             let partition = if duplicates.contains(&(&*topic.name, asked.partition_index)) {
                 Err(ErrorCode::INVALID_REQUEST)
-            } else {
+            } else if is_consumer {
                 context.partition(Operation::Describe, &topic.name, asked.partition_index)
+            } else if is_node {
+                context
+                    .broker
+                    .replicas()
+                    .partition_by_name(&topic.name, asked.partition_index)
+            } else {
+                Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             };
             let found = partition.and_then(|partition| {
                 let question = Question {
                     place: (response.topics.len(), partitions.len()),
+                    syncing_end: (is_consumer && asked.timestamp != EARLIEST)
+                        .then(|| partition.acks().syncing_end())
+                        .flatten(),
                     partition,
                     asked: asked.clone(),
                     asker,
                 };
-                // A question that reads the log gets its answer later.
-                let found = if question.reads_log() {
+                // A question that waits for the disk gets its answer later.
+                let found = if question.waits_for_disk() {
                     TimestampAndOffset::NONE
                 } else {
                     question.find_locally()?
                 };
                 // `search` overwrites the entries of these questions in the response.
-                if question.reads_log() || question.may_be_remote(context.broker.tier(), &found) {
+                if question.waits_for_disk()
+                    || question.may_be_remote(context.broker.tier(), &found)
+                {
                     questions.push(question);
                 }
                 Ok(found)
@@ -156,7 +178,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&response);
     }
 
-    let reads_logs = questions.iter().any(Question::reads_log);
+    let waits_for_disk = questions.iter().any(Question::waits_for_disk);
     let answered = search(
         context.broker.clone(),
         questions,
@@ -165,7 +187,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     );
     // A search must not find the records that its connection produces after it. `respond_after` holds the connection's
     // later requests back, and `respond_later` does not.
-    if reads_logs {
+    if waits_for_disk {
         context.respond_after(answered)
     } else {
         context.respond_later(answered)
@@ -179,18 +201,27 @@ async fn search(
     mut response: ListOffsetsResponse<'static>,
     timeout_ms: i32,
 ) -> Result<ListOffsetsResponse<'static>, RequestError> {
+    let sync_deadline = Instant::now() + SYNC_WAIT_MAX;
     let mut remote = Vec::new();
     for question in questions {
         // `handle` has passed such a question on only because it needs tiered storage.
-        if !question.reads_log() {
+        if !question.waits_for_disk() {
             remote.push(question);
             continue;
         }
 
-        let searched = question.clone();
-        let find = move || searched.find_locally();
-        let found = broker.environment().helped(Help::Read, find).await;
-        match found.map_err(|_| RequestError::Stopping)? {
+        if let Some(end) = question.syncing_end {
+            question.partition.acks().synced(end, sync_deadline).await;
+        }
+        let found = if question.reads_log() {
+            let searched = question.clone();
+            let find = move || searched.find_locally();
+            let found = broker.environment().helped(Help::Read, find).await;
+            found.map_err(|_| RequestError::Stopping)?
+        } else {
+            question.find_locally()
+        };
+        match found {
             Ok(found) if question.may_be_remote(broker.tier(), &found) => remote.push(question),
             found => question.answer(found, &mut response),
         }
@@ -214,9 +245,15 @@ struct Question {
     partition: Arc<Partition>,
     asked: ListOffsetsPartition,
     asker: Requester,
+    /// Set if the answer waits for the leader's running sync.
+    syncing_end: Option<SyncingEnd>,
 }
 
 impl Question {
+    fn waits_for_disk(&self) -> bool {
+        self.syncing_end.is_some() || self.reads_log()
+    }
+
     /// Whether the answer is in the log's files, and so may take a wait for the disk.
     fn reads_log(&self) -> bool {
         let timestamp = self.asked.timestamp;

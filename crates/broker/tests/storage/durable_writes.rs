@@ -1,9 +1,11 @@
 //! A leader without in-sync followers acknowledges only what survives a power loss.
 
-use klamm_harness::in_process::{Cluster, Node, Role};
+use klamm_harness::in_process::{Cluster, Node, Role, requests};
 use klamm_harness::waiting::{equal, until};
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use klamm_protocol::messages::{ListOffsetsRequest, ProduceRequest};
 
 use crate::cluster::coordinators::{commit, committed, coordinator};
 
@@ -29,7 +31,7 @@ fn surviving_records(seed: u64, settings: &[&str]) -> usize {
 }
 
 fn stored_records(node: &Node) -> usize {
-    let request = klamm_harness::in_process::requests::fetch("t", 0);
+    let request = requests::fetch("t", 0);
     let response = node.ask(&request, 12);
     let records = response.responses[0].partitions[0].records.as_ref();
     let bytes = records.and_then(|records| records.as_bytes());
@@ -48,6 +50,37 @@ fn a_single_node_keeps_its_acknowledged_records() {
 fn without_durable_writes_a_power_loss_takes_acknowledged_records() {
     let settings = ["log.dirs=/a", "klamm.durable.writes.enable=false"];
     assert!((0..10).any(|seed| surviving_records(seed, &settings) < RECORDS));
+}
+
+#[test]
+fn the_end_offset_covers_records_whose_producer_has_not_waited_for_the_sync() {
+    let node = Node::on_disk(&SimulatedDisk::seeded(1), &["log.dirs=/a"]).started();
+    node.create_topic("t", &[]);
+    let batch = requests::batch(0, &[VALUE]);
+    let mut produce = requests::produce("t", 0, &batch);
+    produce.acks = 1;
+    let latest = ListOffsetsPartition {
+        timestamp: -1,
+        ..Default::default()
+    };
+    let list = ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![ListOffsetsTopic {
+            name: "t".into(),
+            partitions: vec![latest],
+        }],
+        ..Default::default()
+    };
+
+    // Both requests are sent at once, so the second one is handled before the sync has ended.
+    let mut client = node.client();
+    for end_offset in 1..=50 {
+        client.send(&produce, 9);
+        client.send(&list, 7);
+        client.receive::<ProduceRequest<'_>>(9);
+        let listed = client.receive::<ListOffsetsRequest<'_>>(7);
+        assert_eq!(listed.topics[0].partitions[0].offset, end_offset);
+    }
 }
 
 #[test]
