@@ -154,6 +154,14 @@ broker/outages-vs-kafka() {
   KLAMM=$optimised step python3 -m outages.run "$(seed_range "$first" 25)"
 }
 
+# Power cuts of a real ext4 file system under a single node with default settings. Needs root.
+broker/power-cuts() {
+  debian iproute2 e2fsprogs procps
+  system_python
+  build_klamm
+  KLAMM=$klamm step python3 -m outages.single_node --cuts 50 --seed "${FIRST_SEED:-$(date +%s)}"
+}
+
 # The instructions and system calls for each record of the everyday load. They depend on how the binary was built,
 # so this part ignores KLAMM_BINARY.
 broker/instruction-counts() {

@@ -5,6 +5,7 @@ mod cluster;
 mod cold_reader;
 mod connect;
 mod connections;
+mod durable;
 mod end_to_end;
 mod everyday;
 mod fetch;
@@ -156,6 +157,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend(produce::scenarios());
     all.extend([256, 16].map(retention::scenario));
     all.extend(requests::scenarios());
+    all.extend(durable::scenarios());
     all.extend(fetch::scenarios());
     all.extend(latency::scenarios());
     all.extend([end_to_end::scenario(), cold_reader::scenario()]);

@@ -35,8 +35,9 @@ impl Node {
         let folder = launcher.new_folder()?;
         let member = Member::new(launcher.commands(target)?, Roles::Combined)?;
         let address = member.address;
+        let settings = [settings::USUAL, settings::SINGLE_NODE, own].concat();
         let mut node = Self {
-            node: process::Node::alone(folder.path(), member, &[settings::USUAL, own].concat())?,
+            node: process::Node::alone(folder.path(), member, &settings)?,
             folder,
             target,
             endpoint: Endpoint { address, tls: None },

@@ -22,6 +22,10 @@ pub(super) const USUAL: &[(&str, &str)] = &[
     ("log.segment.delete.delay.ms", "1000"),
 ];
 
+/// Kafka does not sync a sole replica's records, so Klamm's syncs are off for the comparison. A
+/// cluster runs with Klamm's defaults.
+pub(super) const SINGLE_NODE: &[(&str, &str)] = &[("klamm.durable.writes.enable", "false")];
+
 /// Makes an authority in a folder, and a certificate for the loopback address and perhaps one more.
 pub(super) fn make_certificates(klamm: &Path, folder: &Path, host: Option<IpAddr>) -> Result<()> {
     let mut command = Command::new(klamm);
