@@ -193,6 +193,13 @@ broker/memory-limit() {
   KLAMM=$optimised step python3 -m scale.memory_limit
 }
 
+# Unfinished requests, pipelined long polls and records that inflate, in a memory cgroup of 512 MiB. Needs root.
+broker/memory-hogs() {
+  debian procps
+  build_klamm
+  KLAMM=$klamm step python3 -m scale.memory_hogs
+}
+
 # A rolling restart of 50 brokers and three dedicated controllers under load.
 broker/large-rolling-restart() {
   debian procps
