@@ -59,8 +59,8 @@ settings! { pub(super) NETWORK:
     int "queued.max.requests" = "500", at_least(1), read_only, moot:
         "Kafka's queue between network and handler threads; Klamm has none. `queued.max.request.bytes` limits request memory.";
     long "queued.max.request.bytes" = "-1", any, read_only, done:
-        "Maximum total memory for large requests that are being read at the same time; if unset, an eighth of the \
-         cgroup's memory limit. Set -1 for no limit.";
+        "Maximum total memory for clients' large requests that are being read at the same time; -1 derives it from \
+         the node's memory limit.";
     int "num.network.threads" = "3", at_least(1), cluster_wide, moot:
         "Kafka's network threads; Klamm runs `klamm.worker.threads`.";
 }
