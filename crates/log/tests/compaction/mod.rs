@@ -788,6 +788,18 @@ fn a_round_removes_nothing_once_the_policy_has_changed() {
     }
 }
 
+/// Begins a new segment with a record that is more than `segment.ms` younger than the active segment.
+fn roll_at(log: &Log, timestamp: i64) {
+    let mut later = BatchBuilder::new(0);
+    later.append(&NewRecord {
+        timestamp,
+        key: Some(b"filler"),
+        value: Some(b""),
+        headers: &[],
+    });
+    append(log, later.finish());
+}
+
 #[test]
 fn large_compressed_records_are_kept_and_dropped_like_any_others() {
     let large_value = "v".repeat(9 << 20);
@@ -810,17 +822,9 @@ fn large_compressed_records_are_kept_and_dropped_like_any_others() {
             &log,
             &[("replaced", Some("new")), (&large_key, Some("new"))],
         );
-        // A later timestamp begins a new segment.
-        let mut later = BatchBuilder::new(0);
-        later.append(&NewRecord {
-            timestamp: 1000,
-            key: Some(b"filler"),
-            value: Some(b""),
-            headers: &[],
-        });
-        append(&log, later.finish());
+        roll_at(&log, 1000);
 
-        let mut expected = vec![
+        let expected = [
             record(1, "kept", Some(&large_value)),
             record(3, &similar_key, None),
             record(4, "replaced", Some("new")),
@@ -830,7 +834,14 @@ fn large_compressed_records_are_kept_and_dropped_like_any_others() {
         assert!(kept(&log) == expected, "{codec}");
 
         // The second round finds the keys of the first by their hashes, and removes the tombstone.
-        expected.remove(1);
+        let newest = [(large_key.as_str(), Some("newest"))];
+        append(&log, keyed(BatchBuilder::new(0).codec(codec), &newest));
+        roll_at(&log, 3000);
+        let expected = [
+            record(1, "kept", Some(&large_value)),
+            record(4, "replaced", Some("new")),
+            record(7, &large_key, Some("newest")),
+        ];
         compact_at(&log, 5000);
         assert!(kept(&log) == expected, "{codec}");
         assert_verified(&disk, &log);
