@@ -47,6 +47,9 @@ struct Arguments {
     /// Which misfortunes there are. Without it the seed chooses.
     #[arg(long, value_enum)]
     focus: Option<Focus>,
+    /// The nodes' klamm.durable.writes.enable. Without it the seed chooses.
+    #[arg(long)]
+    durable_writes: Option<bool>,
     /// Print the history with every detail.
     #[arg(long)]
     trace: bool,
@@ -197,6 +200,7 @@ impl Arguments {
             shape,
             suite,
             focus,
+            durable_writes: self.durable_writes,
             plant,
             without,
             variations: self.vary.clone(),

@@ -49,6 +49,12 @@ const RELAYED_PERCENT: u64 = 25;
 /// In so many of a hundred swarms the nodes are far apart.
 const DISTANT_PERCENT: u64 = 30;
 
+/// Of a hundred runs with the default durability rules, so many never get `flush.messages=1`.
+const DEFAULTS_PERCENT: u64 = 60;
+
+/// A pause, or work that a slow disk has begun, lasts less than this after a healing.
+const AFTERMATH: Duration = Duration::from_secs(4);
+
 /// The descriptors of a node in a run with a storm. They are enough for all other clients.
 const STORM_DESCRIPTORS_MAX: u64 = 400;
 
@@ -86,6 +92,8 @@ struct Run {
     focus: Focus,
     /// Whether the restart between the two audits kills the nodes.
     ends_with_kills: bool,
+    /// Whether a misfortune since the last healing may delay flushes.
+    are_flushes_delayed: bool,
     states: States,
     /// The node that has fallen sick, and the metadata at that moment.
     sick: Option<(usize, Sickness, Arc<MetadataImage>)>,
@@ -105,14 +113,27 @@ impl Run {
         } = scenario.clone();
         let trace = Trace::new(has_details);
         let dice = Dice::new(seed, "misfortunes");
-        let is_durable = dice.percent(focus.durable_percent());
-        // Damage may take one copy of a committed record, so it needs two.
-        let min_isr = if focus.is_swarm() && focus != Focus::Damage {
-            settings::min_isr(seed, is_durable)
-        } else {
-            MIN_ISR
+        let has_durable_writes = scenario.has_durable_writes();
+        // Flushing each record would hide the default rules, so most runs that have them do not.
+        let tests_defaults = has_durable_writes
+            && focus != Focus::Power
+            && Dice::new(seed, "defaults").percent(DEFAULTS_PERCENT);
+        let is_durable = dice.percent(focus.durable_percent()) && !tests_defaults;
+        let mut layout = Layout {
+            shape,
+            has_dynamic_voters: shape != Shape::One && Dice::new(seed, "quorum").percent(50),
+            is_durable,
+            has_durable_writes,
+            min_isr: MIN_ISR,
         };
-        let checks = Checks::new(trace.clone(), min_isr);
+        let schedule = Schedule::draw(&dice, scenario, layout.survives_power_losses());
+        let may_lose_unflushed = schedule.has_power_loss() || focus == Focus::Damage;
+        let is_lossless = is_durable || (has_durable_writes && !may_lose_unflushed);
+        // Damage may take one copy of a committed record, so it needs two.
+        if focus.is_swarm() && focus != Focus::Damage {
+            layout.min_isr = settings::min_isr(seed, is_lossless);
+        }
+        let checks = Checks::new(trace.clone(), layout.min_isr);
         let plants = Plants::new(plant, Dice::new(seed, "plants"));
         let tap = Tap::new(checks.clone(), plants.clone());
         let net = Net::new(Dice::new(seed, "network"), trace.clone(), tap);
@@ -123,14 +144,9 @@ impl Run {
         if is_durable {
             checks.expect_flushes();
         }
-        let schedule = Schedule::draw(&dice, scenario, is_durable);
-        let has_dynamic_voters = shape != Shape::One && Dice::new(seed, "quorum").percent(50);
-        let layout = Layout {
-            shape,
-            has_dynamic_voters,
-            is_durable,
-            min_isr,
-        };
+        if has_durable_writes {
+            checks.expect_durable_writes();
+        }
         let is_relayed = shape != Shape::One
             && (suite == Suite::Relay || Dice::new(seed, "relay").percent(RELAYED_PERCENT));
         let store = (suite.is_tiered() || is_relayed)
@@ -146,6 +162,7 @@ impl Run {
         );
         workload.is_stranded = scenario.is_stranded();
         workload.is_relayed = is_relayed;
+        workload.is_lossless = is_lossless;
         workload.is_calm = focus == Focus::Calm;
         workload.stretch = focus.stretch();
         workload.has_clock_jumps = schedule.clock_jumps_ms() > 0;
@@ -191,11 +208,11 @@ impl Run {
             checks.clone(),
             trace.clone(),
             dice,
-            is_durable,
+            layout.survives_power_losses(),
         );
         // After a power loss without flushing, kills would make every replica one that may have lost records.
         let ends_with_kills =
-            (is_durable || shape == Shape::One) && Dice::new(seed, "end").percent(70);
+            (is_lossless || shape == Shape::One) && Dice::new(seed, "end").percent(70);
         let (states, sick) = (States::new(), None);
         Self {
             cluster,
@@ -208,6 +225,7 @@ impl Run {
             is_durable,
             focus,
             ends_with_kills,
+            are_flushes_delayed: false,
             states,
             sick,
         }
@@ -215,8 +233,7 @@ impl Run {
 
     async fn whole(mut self) -> Outcome {
         let _logs = self.trace.capture_logs();
-        self.trace
-            .note(format_args!("flushing before answers: {}", self.is_durable));
+        self.trace.note(format_args!("{:?}", self.workload.layout));
         self.trace.note(format_args!(
             "settings: {:?}",
             self.cluster.machine(0).settings
@@ -254,8 +271,11 @@ impl Run {
     async fn play(&mut self) -> Result<(), String> {
         if self.workload.shape != Shape::One {
             self.format()?;
+        }
+        if self.workload.layout.needs_looks() {
             spawn_local(self.checks.clone().keep_looking(self.focus.stretch()));
         }
+        self.checks.expect_timely_flushes(Some(Instant::now()));
         self.cluster.start_all().await?;
         self.workload.prepare().await?;
         if self.focus == Focus::Throttled {
@@ -296,6 +316,7 @@ impl Run {
                 .for_each(|machine| machine.clock.set_ahead(self.schedule.clock_jumps_ms()));
         }
         self.cluster.calm_down().await?;
+        self.expect_timely_flushes_again();
         if self.focus == Focus::Throttled {
             self.workload.lift_throttle().await?;
         }
@@ -418,7 +439,18 @@ impl Run {
         Ok(None)
     }
 
+    fn expect_timely_flushes_again(&mut self) {
+        if std::mem::take(&mut self.are_flushes_delayed) {
+            self.checks
+                .expect_timely_flushes(Some(Instant::now() + AFTERMATH));
+        }
+    }
+
     async fn befall(&mut self, what: Misfortune) {
+        if what.may_delay_flushes() {
+            self.are_flushes_delayed = true;
+            self.checks.expect_timely_flushes(None);
+        }
         match what {
             Misfortune::Crash {
                 nodes,
@@ -503,7 +535,10 @@ impl Run {
                 waits_for_start,
             } => self.cluster.damage(node, damage, waits_for_start),
             Misfortune::SecondDiskEmptied { node } => self.workload.empty_second_disk(node),
-            Misfortune::Heal => self.cluster.heal(),
+            Misfortune::Heal => {
+                self.cluster.heal();
+                self.expect_timely_flushes_again();
+            }
         }
     }
 

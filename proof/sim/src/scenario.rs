@@ -5,10 +5,14 @@ use std::collections::BTreeSet;
 use crate::check::Counts;
 use crate::focus::Focus;
 use crate::plants::Plant;
+use crate::random::Dice;
 use crate::shape::Shape;
 use crate::states::States;
 use crate::suite::Suite;
 use crate::trace::Recorded;
+
+/// So many of a hundred seeds have the default durability rules.
+const DURABLE_WRITES_PERCENT: u64 = 80;
 
 /// What to run.
 #[derive(Clone, Debug)]
@@ -21,6 +25,8 @@ pub struct Scenario {
     pub suite: Suite,
     /// The misfortunes.
     pub focus: Focus,
+    /// `klamm.durable.writes.enable`; `None` if the seed chooses.
+    pub durable_writes: Option<bool>,
     /// The planted bug.
     pub plant: Option<Plant>,
     /// What is left out of what the seed says.
@@ -48,6 +54,7 @@ impl Scenario {
             shape,
             suite: Suite::of_seed(seed),
             focus: Focus::of_seed(seed),
+            durable_writes: None,
             plant: None,
             without: Without::default(),
             variations: Vec::new(),
@@ -67,6 +74,9 @@ impl Scenario {
         let mut flags =
             format!("--nodes {shape:?} --suite {suite:?} --focus {focus:?} --seed {seed}")
                 .to_lowercase();
+        if let Some(is_enabled) = self.durable_writes {
+            flags += &format!(" --durable-writes {is_enabled}");
+        }
         let numbers = |numbers: &BTreeSet<usize>| numbers.iter().map(ToString::to_string).collect();
         let lists: [(&str, Vec<String>); 3] = [
             (
@@ -83,6 +93,13 @@ impl Scenario {
             flags += &format!(" --{name} {}", list.join(","));
         }
         flags
+    }
+
+    /// Whether the nodes keep the default of `klamm.durable.writes.enable`.
+    pub(crate) fn has_durable_writes(&self) -> bool {
+        let dice = Dice::new(self.seed, "durable writes");
+        self.durable_writes
+            .unwrap_or_else(|| dice.percent(DURABLE_WRITES_PERCENT))
     }
 
     /// Whether a majority works throughout, so that clients must make progress beside the cut-off node.

@@ -52,9 +52,9 @@ pub(crate) fn drawn(seed: u64) -> Vec<String> {
         .collect()
 }
 
-/// Returns `min.insync.replicas`. With Kafka's default of 1, only a flush keeps a record through a power loss.
-pub(crate) fn min_isr(seed: u64, is_durable: bool) -> usize {
-    if is_durable && Dice::new(seed, "minimum").percent(50) {
+/// Returns `min.insync.replicas`. Kafka's default of 1 needs a run in which no disk loses a committed record.
+pub(crate) fn min_isr(seed: u64, is_lossless: bool) -> usize {
+    if is_lossless && Dice::new(seed, "minimum").percent(50) {
         1
     } else {
         crate::shape::MIN_ISR

@@ -11,6 +11,9 @@ pub(crate) const LOG_DIRS: [&str; 2] = ["/data", "/data-1"];
 /// `min.insync.replicas` of a cluster whose seed does not draw it.
 pub(crate) const MIN_ISR: usize = 2;
 
+/// Turns both default durability rules off.
+pub(crate) const WITHOUT_DURABLE_WRITES: &str = "klamm.durable.writes.enable=false";
+
 const CONTROLLER_PORT: u16 = 9093;
 
 /// The cluster of a run.
@@ -20,8 +23,10 @@ pub(crate) struct Layout {
     pub(crate) shape: Shape,
     /// Whether the voters are in the metadata log (KIP-853), and not in the settings.
     pub(crate) has_dynamic_voters: bool,
-    /// Whether everything is flushed before it is acknowledged.
+    /// Whether every replica flushes each record before it acknowledges it.
     pub(crate) is_durable: bool,
+    /// Whether `klamm.durable.writes.enable` has its default.
+    pub(crate) has_durable_writes: bool,
     /// `min.insync.replicas` of all topics with several replicas.
     pub(crate) min_isr: usize,
 }
@@ -93,9 +98,20 @@ impl Shape {
 }
 
 impl Layout {
+    /// Whether committed records survive a power loss of all nodes.
+    pub(crate) fn survives_power_losses(self) -> bool {
+        self.is_durable || (self.has_durable_writes && self.shape == Shape::One)
+    }
+
+    /// Whether the checks have to look into the nodes. A single node has no replicas to compare.
+    pub(crate) fn needs_looks(self) -> bool {
+        self.shape != Shape::One || self.has_durable_writes
+    }
+
     /// A node's settings, `name=value`.
     pub(crate) fn settings(self, node: usize, is_flushing: bool) -> Vec<String> {
         let mut settings = common(is_flushing);
+        settings.extend((!self.has_durable_writes).then(|| WITHOUT_DURABLE_WRITES.to_owned()));
         settings.extend(coordinator_settings(self.shape.replicas(), self.min_isr));
         if self.shape != Shape::One {
             settings.extend(self.cluster_settings(node));

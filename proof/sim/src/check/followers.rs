@@ -149,7 +149,7 @@ impl Followers {
     }
 }
 
-fn fetch_of_node(call: &Call) -> Option<FetchRequest<'_>> {
+pub(super) fn fetch_of_node(call: &Call) -> Option<FetchRequest<'_>> {
     if call.key == ApiKey::Fetch && call.is_from_node {
         read(&call.request, call)
     } else {

@@ -6,7 +6,8 @@
 //! ([`Checks::forgive_losses`]), and what was under way counts for nothing.
 //!
 //! Nothing is promised in these cases:
-//! - After a power loss without flushing, anything unsynced may be gone.
+//! - After a power loss without flushing, anything unsynced may be gone. By default a single node
+//!   flushes before it commits, so it loses only records that were written with `acks=1` or `acks=0`.
 //! - A crash may undo a deletion of records that was not acknowledged yet, so a reader whose place it had deleted
 //!   begins anywhere.
 //! - Without flushing, power losses of several nodes may take committed records. Only the suite
@@ -21,6 +22,7 @@
 
 mod commits;
 mod compacted;
+mod durability;
 mod followers;
 mod groups;
 pub(crate) mod journal;
@@ -44,6 +46,7 @@ use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_metadata::MetadataImage;
 use klamm_protocol::{Decode, Reader, Uuid};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use tokio::time::Instant;
 
 use crate::call::Call;
 use crate::names::{INPUT, partitions};
@@ -51,6 +54,7 @@ use crate::shape::{Party, name, node_named};
 use crate::suite::Suite;
 use crate::trace::Trace;
 pub(crate) use compacted::lost_by_compaction;
+use durability::Durability;
 use followers::Followers;
 use groups::Groups;
 use leaders::Leaders;
@@ -79,6 +83,7 @@ struct Checkers {
     /// Counts the broker's processes.
     life: u32,
     partitions: BTreeMap<TopicPartition, Partition>,
+    durability: Durability,
     followers: Followers,
     groups: Groups,
     leaders: Leaders,
@@ -118,6 +123,7 @@ impl Checks {
             life: 0,
             partitions,
             groups,
+            durability: Durability::default(),
             followers: Followers::default(),
             leaders: Leaders::default(),
             nodes: Nodes::new(min_isr),
@@ -133,6 +139,16 @@ impl Checks {
     /// All nodes are to flush each record before they acknowledge it.
     pub(crate) fn expect_flushes(&self) {
         self.0.lock().followers.expects_flushes = true;
+    }
+
+    /// All nodes are to follow the rules of `klamm.durable.writes.enable`.
+    pub(crate) fn expect_durable_writes(&self) {
+        self.0.lock().durability.is_promised = true;
+    }
+
+    /// Nodes with those rules are to flush in time from this moment on; `None` while a fault may delay them.
+    pub(crate) fn expect_timely_flushes(&self, from: Option<Instant>) {
+        self.0.lock().durability.timely_from = from;
     }
 
     /// Leaders are to send replicas that lag no more bytes a second than this, from now on.
@@ -175,7 +191,10 @@ impl Checks {
         loop {
             tokio::time::sleep(LOOK_EVERY * stretch as u32).await;
             let mut state = self.0.lock();
-            let said = state.nodes.look();
+            let Checkers {
+                nodes, durability, ..
+            } = &mut *state;
+            let said = nodes.look().and_then(|()| durability.look(nodes));
             state.judge(said, || "a look into the nodes".to_owned());
         }
     }
@@ -189,6 +208,7 @@ impl Checks {
             .judge(&voter, state.leaders.check_vote_stored(&voter, disk));
         state.life += 1;
         state.nodes.ended(node);
+        state.durability.ended(node);
     }
 
     /// A machine lost its power: offsets of which nobody was told may be missing in its logs.
@@ -387,6 +407,7 @@ impl Checks {
         state.groups.sent(call);
         state.owners.sent(call);
         state.shares.sent(call);
+        state.durability.sent(call);
         let Checkers {
             followers, nodes, ..
         } = &mut *state;
@@ -406,12 +427,14 @@ impl Checks {
             owners,
             shares,
             leaders,
+            durability,
             ..
         } = &mut *state;
         let said = groups.answered(call, response, nodes, trace);
         let now = groups.tick();
         let said = said
             .and_then(|()| leaders.answered(call, response, now))
+            .and_then(|()| durability.answered(call, response, nodes))
             .and_then(|()| owners.answered(call, response, nodes, now))
             .and_then(|()| shares.answered(call, response, nodes, groups));
         let said = state.followers.excess(call, response).map_or(said, Err);

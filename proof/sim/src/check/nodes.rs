@@ -64,6 +64,13 @@ impl Nodes {
             .max_by_key(|image| image.provenance.last_offset)
     }
 
+    /// Returns the nodes that run.
+    pub(super) fn observers(&self) -> impl Iterator<Item = (usize, &Observer)> {
+        self.observers
+            .iter()
+            .map(|(node, observer)| (*node, observer))
+    }
+
     pub(super) fn runs(&mut self, node: usize, observer: Observer) {
         self.observers.insert(node, observer);
     }

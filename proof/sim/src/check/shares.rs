@@ -27,6 +27,8 @@ use crate::call::Call;
 pub(crate) struct Shares {
     /// The group's `share.delivery.count.limit`.
     pub(crate) delivery_limit: i16,
+    /// Whether the state topic may have lost committed records, so that its offsets are used again.
+    pub(crate) is_state_lossy: bool,
     records: BTreeMap<(TopicPartition, i64), Record>,
     /// When each record was handed to its producer.
     pub(super) produced_at: BTreeMap<Stamp, u64>,
@@ -92,7 +94,8 @@ impl Shares {
         nodes: &Nodes,
         groups: &Groups,
     ) -> Result<(), String> {
-        if call.key == ApiKey::Fetch && call.is_from_node && self.delivery_limit > 0 {
+        let is_state_checked = self.delivery_limit > 0 && !self.is_state_lossy;
+        if call.key == ApiKey::Fetch && call.is_from_node && is_state_checked {
             return self.state.fetched(call, body);
         }
         if call.key != ApiKey::ShareFetch {

@@ -78,16 +78,15 @@ struct Run {
 }
 
 impl Run {
-    fn new(
-        &Scenario {
+    fn new(scenario: &Scenario) -> Self {
+        let Scenario {
             seed,
             shape,
             suite,
             plant,
             has_details,
             ..
-        }: &Scenario,
-    ) -> Self {
+        } = *scenario;
         let (trace, dice) = (Trace::new(has_details), Dice::new(seed, "misfortunes"));
         // The checks on the wire know one cluster only, so their findings go to a trace that nobody reads.
         let checks = Checks::new(Trace::new(false), MIN_ISR);
@@ -106,6 +105,7 @@ impl Run {
             shape,
             has_dynamic_voters: false,
             is_durable: dice.percent(50),
+            has_durable_writes: scenario.has_durable_writes(),
             min_isr: MIN_ISR,
         };
         let clients = Clients::new(shape.nodes(), net.clone(), Dice::new(seed, "clients"));

@@ -4,6 +4,9 @@
 //! nodes have lost it, and none of them has fetched it again in between (KIP-966). Otherwise it is
 //! *forfeited*. Kills and shutdowns forfeit nothing.
 //!
+//! A node never loses to a power loss what it has reported as durable. If such a batch is missing in
+//! its segment, the journal must restore it.
+//!
 //! Two removed segments of a compacted log are also forfeited if one node has compacted what the
 //! other has lost. Joining those two logs could resurrect a deleted key.
 
@@ -33,6 +36,10 @@ pub(super) struct Forfeit {
 struct PartitionLosses {
     /// The nodes that have lost a batch, and whether each can tell.
     lacking: BTreeMap<BatchId, BTreeMap<usize, bool>>,
+    /// By node: the batches that it had reported as durable when it last ran.
+    durable: BTreeMap<usize, BTreeSet<BatchId>>,
+    /// By node: the durable batches that only its journal may still have.
+    journaled: BTreeMap<usize, Vec<BatchId>>,
     removed: Vec<Removal>,
     forfeits: Vec<Forfeit>,
 }
@@ -58,6 +65,43 @@ impl Removal {
 }
 
 impl PartitionLosses {
+    /// Returns those of a node's missing batches that its journal need not restore.
+    fn beyond_journal(&mut self, node: usize, missing: Vec<BatchId>) -> Vec<BatchId> {
+        let durable = self.durable.entry(node).or_default();
+        let (journaled, lost): (Vec<_>, Vec<_>) = missing
+            .into_iter()
+            .partition(|batch| durable.contains(batch));
+        self.journaled.entry(node).or_default().extend(journaled);
+        lost
+    }
+
+    /// Notes that a node has lost a batch. Returns whether that forfeits it.
+    fn note_loss(
+        &mut self,
+        batch: BatchId,
+        change: &DiskChange,
+        can_tell: bool,
+        min_isr: usize,
+    ) -> bool {
+        let nodes = self.lacking.entry(batch).or_default();
+        nodes.insert(change.node, can_tell);
+        for Removal { node, offsets, .. } in &self.removed {
+            if batch.is_in(offsets) {
+                nodes.entry(*node).or_insert(true);
+            }
+        }
+
+        let is_forfeited = nodes.len() >= min_isr;
+        if is_forfeited {
+            self.forfeits.push(Forfeit {
+                offsets: batch.base_offset..batch.end_offset,
+                at_ms: change.at_ms,
+                is_evident: nodes.values().all(|can_tell| *can_tell),
+            });
+        }
+        is_forfeited
+    }
+
     /// Returns whether the removal and an earlier one keep each other from being repaired.
     fn note_removal(&mut self, removal: Removal, at_ms: u64) -> bool {
         let conflicting = self.removed.iter().find(|earlier| {
@@ -101,9 +145,24 @@ impl LossModel {
     }
 
     /// Notes the batches of a node that has finished its recovery.
-    pub(super) fn note_present(&mut self, node: usize, logs: &StoredLogs) {
+    pub(super) fn note_present(
+        &mut self,
+        node: usize,
+        logs: &StoredLogs,
+        durable_offsets: &BTreeMap<String, i64>,
+    ) {
+        for losses in self.partitions.values_mut() {
+            losses.durable.remove(&node);
+            losses.journaled.remove(&node);
+        }
+
         for (partition, log) in logs {
             let losses = self.partitions.entry(partition.clone()).or_default();
+            let durable_offset = durable_offsets.get(partition).copied().unwrap_or(0);
+            let batches = log.batches.iter().copied();
+            let durable = batches.filter(|batch| batch.end_offset <= durable_offset);
+            losses.durable.insert(node, durable.collect());
+
             for (batch, nodes) in &mut losses.lacking {
                 if log.batches.contains(batch) {
                     nodes.remove(&node);
@@ -123,14 +182,13 @@ impl LossModel {
 
         for (partition, before) in &change.before {
             let after = change.after.get(partition).unwrap_or(&empty);
-            let min_isr = if partition.starts_with(SINGLE) {
-                1
-            } else {
-                self.min_isr
-            };
+            let min_isr = min_isr_of(partition, self.min_isr);
             let losses = self.partitions.entry(partition.clone()).or_default();
 
             let mut lost = change.cause.lost_batches(before, after);
+            if change.cause == Cause::PowerLoss {
+                lost = losses.beyond_journal(change.node, lost);
+            }
             if change.cause == Cause::Removal
                 && let Some(first) = lost.first()
             {
@@ -152,23 +210,29 @@ impl LossModel {
 
             for batch in lost {
                 let is_checkpointed = batch.end_offset <= after.checkpointed_high_watermark;
-                let nodes = losses.lacking.entry(batch).or_default();
-                nodes.insert(
-                    change.node,
-                    is_checkpointed || change.cause == Cause::Removal,
-                );
-                for Removal { node, offsets, .. } in &losses.removed {
-                    if batch.is_in(offsets) {
-                        nodes.entry(*node).or_insert(true);
-                    }
-                }
-                if nodes.len() >= min_isr {
+                let can_tell = is_checkpointed || change.cause == Cause::Removal;
+                if losses.note_loss(batch, change, can_tell, min_isr) {
                     affected.insert(partition.clone());
-                    losses.forfeits.push(Forfeit {
-                        offsets: batch.base_offset..batch.end_offset,
-                        at_ms: change.at_ms,
-                        is_evident: nodes.values().all(|can_tell| *can_tell),
-                    });
+                }
+            }
+        }
+
+        if change.cause == Cause::Removal {
+            affected.extend(self.void_journals(change));
+        }
+        affected
+    }
+
+    /// Returns the partitions in which batches are forfeited, because a removal may have taken the
+    /// journal, or the segment into which it is replayed.
+    fn void_journals(&mut self, change: &DiskChange) -> Vec<String> {
+        let mut affected = Vec::new();
+        for (partition, losses) in &mut self.partitions {
+            let min_isr = min_isr_of(partition, self.min_isr);
+            losses.durable.remove(&change.node);
+            for batch in losses.journaled.remove(&change.node).unwrap_or_default() {
+                if losses.note_loss(batch, change, /* can_tell */ false, min_isr) {
+                    affected.push(partition.clone());
                 }
             }
         }
@@ -190,6 +254,14 @@ impl LossModel {
                 forfeit.offsets.start < offsets.end && offsets.start < forfeit.offsets.end
             })
             .collect()
+    }
+}
+
+fn min_isr_of(partition: &str, configured: usize) -> usize {
+    if partition.starts_with(SINGLE) {
+        1
+    } else {
+        configured
     }
 }
 

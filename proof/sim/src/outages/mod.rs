@@ -1,9 +1,10 @@
-//! The suite `outages`: nodes that do not flush go down and return, in any combination.
+//! The suite `outages`: nodes that do not flush each record go down and return, in any combination.
 //!
 //! Other suites avoid the events after which records may be lost. This one avoids none, and derives
 //! what is still promised from the disks ([`losses`]) and the metadata ([`absences`]):
 //!
-//! - Writes, offset commits and transactions succeed again without an operator.
+//! - Writes, offset commits, transactions and a share group succeed again without an operator.
+//! - The share group skips no record.
 //! - A rejected write is not stored over and over.
 //! - An acknowledged record stays at its offset, and a deleted key stays deleted, on each replica.
 //! - Only real losses are reported, evident ones always are, and their offsets are not reused.
@@ -39,7 +40,7 @@ use crate::shape::{Layout, MIN_ISR, Shape, node_id, node_of};
 use crate::tap::Tap;
 use crate::trace::Trace;
 use crate::workload::Workload;
-use crate::workload::steady::{Record, Service, SteadyClients, TOPICS};
+use crate::workload::steady::{PLAIN, Record, Service, SteadyClients, TOPICS};
 
 /// The time for a recovery. A request to a node without power may first have to time out.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(50);
@@ -98,6 +99,7 @@ impl Run {
             shape,
             has_dynamic_voters: false,
             is_durable: false,
+            has_durable_writes: scenario.has_durable_writes(),
             min_isr: if shape == Shape::One || dice.percent(20) {
                 1
             } else {
@@ -107,6 +109,10 @@ impl Run {
         trace.note(format_args!("{layout:?}"));
 
         let checks = Checks::new(trace.clone(), layout.min_isr);
+        if layout.has_durable_writes {
+            checks.expect_durable_writes();
+            checks.expect_timely_flushes(Some(Instant::now()));
+        }
         let plants = Plants::new(scenario.plant, Dice::new(seed, "plants"));
         let tap = Tap::new(checks.clone(), plants.clone());
         let net = Net::new(Dice::new(seed, "network"), trace.clone(), tap);
@@ -133,7 +139,7 @@ impl Run {
             checks,
             trace.clone(),
             dice,
-            layout.is_durable,
+            layout.survives_power_losses(),
         );
         cluster.expect_failures(false);
         Self {
@@ -172,11 +178,18 @@ impl Run {
             for machine in self.site.cluster.machines() {
                 machine.format(layout.initial_controllers(machine.node))?;
             }
+        }
+        if layout.needs_looks() {
             spawn_local(self.workload.checks.clone().keep_looking(LOOK_STRETCH));
         }
         self.site.cluster.start_all().await?;
         self.clients.start().await?;
-        self.check_service().await
+        self.check_service().await?;
+        // A group that loses its whole history is a new one, which may start at the log end.
+        if self.workload.starts_jobs_at_latest() {
+            self.site.write_back()?;
+        }
+        Ok(())
     }
 
     async fn apply(&mut self, event: Event) -> Result<(), String> {
@@ -329,6 +342,9 @@ impl Run {
             log.and_then(|log| Ok(self.check_log(topic, &log)?))
                 .map_err(|error| format!("a consumer of {topic}: {error}"))?;
         }
+        self.check_jobs()
+            .await
+            .map_err(|error| format!("the share group: {error}"))?;
 
         self.site.cluster.stop_all().await?;
         for machine in self.site.cluster.machines() {
@@ -339,6 +355,31 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    /// Checks that the share group receives every record since its start.
+    async fn check_jobs(&self) -> Result<(), Box<dyn Error>> {
+        let mut first_offset = 0;
+        if self.workload.starts_jobs_at_latest() {
+            if self.site.may_have_lost_groups {
+                return Ok(());
+            }
+            first_offset = self.clients.first_job().unwrap_or_default();
+        }
+
+        // The group may have passed a lost batch, such as a marker, before its offsets were used again.
+        let partition = format!("{PLAIN}-0");
+        let is_reused = |offset: i64| {
+            let forfeits =
+                self.site
+                    .losses
+                    .forfeits(&partition, offset..offset + 1, /* since_ms */ 0);
+            !forfeits.is_empty()
+        };
+        let log = self.clients.read(PLAIN).await?;
+        let offsets = log.iter().map(|record| record.offset);
+        let owed = offsets.filter(|offset| *offset >= first_offset && !is_reused(*offset));
+        self.clients.finish_jobs(&Vec::from_iter(owed)).await
     }
 
     fn check_replica(

@@ -64,7 +64,8 @@ pub(super) struct Step {
     pub(super) event: Event,
 }
 
-/// Returns one to three outages, each after a time of normal operation.
+/// Returns one to three outages, each after a time of normal operation. Half of the runs end with
+/// a power loss of the whole cluster.
 pub(super) fn draw(seed: u64, layout: Layout) -> Vec<Step> {
     let mut planner = Planner {
         dice: Dice::new(seed, "outages"),
@@ -78,6 +79,9 @@ pub(super) fn draw(seed: u64, layout: Layout) -> Vec<Step> {
         planner.operate();
         let offline = planner.fail();
         planner.recover(offline);
+    }
+    if planner.dice.percent(50) {
+        planner.black_out();
     }
     planner.steps
 }
@@ -173,6 +177,21 @@ impl Planner {
             }
         }
         nodes
+    }
+
+    /// All nodes lose their power at the same moment, while the clients are served.
+    fn black_out(&mut self) {
+        let failure = *self
+            .dice
+            .pick(&[Failure::PowerLoss, Failure::TornPowerLoss]);
+        self.push(&[0], Event::ServiceCheck);
+        for node in 0..self.shape.nodes() {
+            let delay_ms_max = if node == 0 { 5000 } else { 0 };
+            self.push(&[delay_ms_max], Event::Fail(node, failure));
+        }
+        for node in self.shuffled((0..self.shape.nodes()).collect()) {
+            self.push(&[0, 500], Event::Start(node));
+        }
     }
 
     /// Starts the nodes in any order. A node may go down again before the others are back.

@@ -1,9 +1,11 @@
 //! Applies outages to a cluster, and keeps the models of its losses and absences up to date.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_broker::Observer;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::Crash;
 use klamm_metadata::MetadataImage;
@@ -20,7 +22,7 @@ use crate::network::Cut;
 use crate::shape::LOG_DIRS;
 use crate::states::{self, States};
 use crate::workload::Workload;
-use crate::workload::steady::OFFSETS_TOPIC;
+use crate::workload::steady::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 /// Longer than any run.
 const DOWN_MS: u64 = 86_400_000;
@@ -33,6 +35,8 @@ pub(super) struct Site {
     /// The newest metadata that any node has had.
     pub(super) image: Arc<MetadataImage>,
     pub(super) states: States,
+    /// Whether removed files may have taken the only records of a group.
+    pub(super) may_have_lost_groups: bool,
     /// The offset of the last image whose states were noted.
     noted_offset: i64,
     workload: Workload,
@@ -46,6 +50,7 @@ impl Site {
             absences: Absences::new(workload.layout),
             image: Arc::default(),
             states: States::new(),
+            may_have_lost_groups: false,
             noted_offset: -1,
             workload: workload.clone(),
         }
@@ -146,7 +151,12 @@ impl Site {
         change: impl FnOnce(&mut Machine) -> T,
     ) -> T {
         self.note_present_batches();
-        let Workload { checks, trace, .. } = &self.workload;
+        let Workload {
+            checks,
+            trace,
+            layout,
+            ..
+        } = &self.workload;
         let machine = self.cluster.machine_mut(node);
         let before = stored_logs(machine);
         let outcome = change(machine);
@@ -158,6 +168,10 @@ impl Site {
             after: stored_logs(machine),
             at_ms: trace.now_ms(),
         });
+        // The lost batches were not committed yet.
+        if cause == Cause::PowerLoss && layout.survives_power_losses() {
+            return outcome;
+        }
         for partition in affected {
             trace.note(format_args!("{partition} may lose records"));
             let (name, _) = partition.rsplit_once('-').unwrap_or_default();
@@ -166,6 +180,10 @@ impl Site {
             }
             if name == OFFSETS_TOPIC {
                 checks.forgive_losses();
+                self.may_have_lost_groups |= cause == Cause::Removal;
+            }
+            if name == SHARE_STATE_TOPIC {
+                checks.shares().is_state_lossy = true;
             }
         }
         outcome
@@ -173,10 +191,26 @@ impl Site {
 
     fn note_present_batches(&mut self) {
         for machine in self.cluster.machines() {
-            if self.cluster.observer(machine.node).is_some() {
+            if let Some(observer) = self.cluster.observer(machine.node) {
+                let durable_offsets = durable_offsets(&observer);
                 self.losses
-                    .note_present(machine.node, &stored_logs(machine));
+                    .note_present(machine.node, &stored_logs(machine), &durable_offsets);
             }
         }
     }
+}
+
+/// Returns the durable offsets of a node's replicas, by partition name.
+fn durable_offsets(observer: &Observer) -> BTreeMap<String, i64> {
+    let image = observer.image().unwrap_or_default();
+    let replicas = observer.replicas().into_iter();
+    replicas
+        .filter_map(|(id, replica)| {
+            let topic = image.topics.by_id(id.topic_id)?;
+            Some((
+                format!("{}-{}", topic.name, id.partition),
+                replica.durable_offset,
+            ))
+        })
+        .collect()
 }

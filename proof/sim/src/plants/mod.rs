@@ -27,6 +27,7 @@ use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
 use crate::random::Dice;
+use crate::shape::WITHOUT_DURABLE_WRITES;
 pub(crate) use journal::Forgery;
 pub use table::{ALL, Description, Plant};
 
@@ -98,6 +99,10 @@ impl Plants {
             Some(Plant::ConnectionsUnbounded) => &["max.connections=100000"],
             Some(Plant::AclIgnored) => &["super.users=User:ANONYMOUS"],
             Some(Plant::TombstoneMissed) => &["klamm.log.cleaner.wait.for.replicas=false"],
+            // The default rules would also make up for a missing `flush.messages`.
+            Some(
+                Plant::FlushIgnored | Plant::SoleReplicaUnflushed | Plant::BackgroundFlushMissing,
+            ) => &[WITHOUT_DURABLE_WRITES],
             // The checkpoint would show the broker its own loss.
             Some(Plant::CrashUnnoticed) => {
                 &["replica.high.watermark.checkpoint.interval.ms=3600000"]

@@ -1,6 +1,7 @@
-//! Bugs of the scheduler, and of back-off in share groups.
+//! Bugs of the scheduler, and of share groups as work queues.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use klamm_protocol::messages::{FetchResponse, ProduceRequest, ShareFetchResponse};
 use klamm_protocol::{ApiKey, Records};
@@ -14,10 +15,12 @@ use crate::call::Call;
 const ATTRIBUTES_AT: usize = 22;
 const TRANSACTIONAL: u8 = 1 << 4;
 /// Where a batch has its largest timestamp, which is its append time in an inbox.
-const MAX_TIMESTAMP_AT: std::ops::Range<usize> = 35..43;
+const MAX_TIMESTAMP_AT: Range<usize> = 35..43;
 const HOUR_MS: i64 = 3_600_000;
 /// The last offset within 100 locks of the record that always fails.
 const LAST_OFFSET_IN_SPAN: i64 = 100;
+/// A steady share group reaches this offset after its first successes.
+const WITHHELD_OFFSET: i64 = 50;
 
 impl Plants {
     pub(super) fn on_queue_request(&self, key: ApiKey, version: i16, body: &mut Vec<u8>) {
@@ -73,22 +76,30 @@ impl Plants {
                     }
                 })
             }
-            Some(Plant::SpanCounted) if call.key == ApiKey::ShareFetch => {
-                change::<ShareFetchResponse<'_>>(body, call.version, |response| {
-                    for partition in response
-                        .responses
-                        .iter_mut()
-                        .flat_map(|topic| &mut topic.partitions)
-                    {
-                        partition
-                            .acquired_records
-                            .retain(|range| range.first_offset <= LAST_OFFSET_IN_SPAN);
-                    }
-                });
-            }
+            Some(Plant::SpanCounted) => withhold(call, body, LAST_OFFSET_IN_SPAN + 1..i64::MAX),
+            Some(Plant::ShareGroupStalled) => withhold(call, body, WITHHELD_OFFSET..i64::MAX),
+            Some(Plant::JobSkipped) => withhold(call, body, WITHHELD_OFFSET..WITHHELD_OFFSET + 1),
             _ => {}
         }
     }
+}
+
+/// Removes the acquired ranges that begin at one of these offsets from a ShareFetch response.
+fn withhold(call: &Call, body: &mut Vec<u8>, offsets: Range<i64>) {
+    if call.key != ApiKey::ShareFetch {
+        return;
+    }
+    change::<ShareFetchResponse<'_>>(body, call.version, |response| {
+        for partition in response
+            .responses
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions)
+        {
+            partition
+                .acquired_records
+                .retain(|range| !offsets.contains(&range.first_offset));
+        }
+    });
 }
 
 fn change_fetched(call: &Call, body: &mut Vec<u8>, alter: impl Fn(Vec<&mut [u8]>)) {

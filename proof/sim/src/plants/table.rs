@@ -58,6 +58,12 @@ plants! {
         "a new segment is flushed and its folder is not";
     FlushIgnored, "flush-ignored", Records, One, Power,
         "the high watermark rises before the flush that was asked for";
+    SoleReplicaUnflushed, "sole-replica-unflushed", Records, One, Unflushed,
+        "the only in-sync replica commits records before it has flushed them";
+    BackgroundFlushMissing, "background-flush-missing", Records, Three, Unflushed,
+        "replicated records stay unflushed for more than a second";
+    DurableOffsetWrong, "durable-offset-wrong", Outages, Three, Mixed,
+        "a replica reports records as durable that a power loss takes";
     IndexOffByOne, "index-off-by-one", Records, One, Mixed,
         "a look-up in the index finds the batch behind the one wanted";
     TornBatchServed, "torn-batch-served", Records, One, Mixed,
@@ -142,6 +148,10 @@ plants! {
         "a new leader loads a share partition without its acknowledgements";
     ShareStatePruned, "share-state-pruned", Shares, Three, Failover,
         "share state is deleted from its log as soon as a snapshot is appended";
+    ShareGroupStalled, "share-group-stalled", Outages, One, Mixed,
+        "a share group stops getting records";
+    JobSkipped, "job-skipped", Outages, One, Mixed,
+        "a share group never gets one of its records";
     MirrorSkips, "mirror-skips", Mirrors, One, Mixed,
         "a mirror leaves out a batch";
     OffsetBeyondCopy, "offset-beyond-copy", Mirrors, One, Mixed,

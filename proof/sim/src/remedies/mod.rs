@@ -100,10 +100,14 @@ impl Run {
             shape,
             has_dynamic_voters: false,
             is_durable,
+            has_durable_writes: scenario.has_durable_writes(),
             min_isr,
         };
         trace.note(format_args!("{layout:?}"));
         let checks = Checks::new(trace.clone(), min_isr);
+        if layout.has_durable_writes {
+            checks.expect_durable_writes();
+        }
         // The bugs are in the remedies.
         let plants = Plants::new(
             scenario.plant.filter(|_| switch.is_none()),

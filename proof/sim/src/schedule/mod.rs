@@ -121,6 +121,16 @@ impl Schedule {
         self.steps.iter().any(|step| step.what.is_of_disk())
     }
 
+    /// Whether any node loses its power.
+    pub(crate) fn has_power_loss(&self) -> bool {
+        self.steps.iter().any(|step| match step.what {
+            Misfortune::Crash { crash, .. } | Misfortune::Fall { crash, .. } => {
+                crash == Crash::Power
+            }
+            _ => false,
+        })
+    }
+
     pub(crate) fn has_slow_node(&self) -> bool {
         self.steps.iter().any(|step| {
             matches!(
@@ -159,7 +169,7 @@ impl Schedule {
         self.steps.iter().map(jump).sum()
     }
 
-    /// Draws the schedule of a run.
+    /// Draws the schedule of a run. If `is_durable`, committed records survive any power loss.
     pub(crate) fn draw(dice: &Dice, scenario: &Scenario, is_durable: bool) -> Self {
         let (nodes, focus) = (scenario.shape.nodes(), scenario.focus);
         let may_lose_records =
@@ -581,6 +591,18 @@ impl Misfortune {
                 self,
                 Self::Full { .. } | Self::IoError { .. } | Self::DiskFails { .. }
             ),
+        }
+    }
+
+    /// Whether it may keep a running node from flushing in time.
+    pub(crate) fn may_delay_flushes(&self) -> bool {
+        match self {
+            Self::Sick { sickness, .. } => !sickness.is_of_network(),
+            Self::Descriptors { .. }
+            | Self::SlowDisk { .. }
+            | Self::Overload { .. }
+            | Self::Pause { .. } => true,
+            _ => self.is_of_disk(),
         }
     }
 

@@ -23,6 +23,7 @@ mod scheduled;
 mod schedulers;
 mod sharers;
 pub(crate) mod steady;
+mod steady_jobs;
 mod streams;
 mod throttle;
 mod tier;
@@ -79,6 +80,8 @@ pub(crate) struct Workload {
     pub(crate) is_stranded: bool,
     /// Whether the brokers are in racks, and the topics are relayed.
     pub(crate) is_relayed: bool,
+    /// Whether no disk loses a record that its node has acknowledged, even as the only copy.
+    pub(crate) is_lossless: bool,
     /// Whether nothing but the store fails.
     pub(crate) is_calm: bool,
     /// Whether somebody sets a broker's clock during the run.
@@ -220,6 +223,7 @@ impl Workload {
             store,
             is_stranded: false,
             is_relayed: false,
+            is_lossless: layout.is_durable,
             is_calm: false,
             has_clock_jumps: false,
             stretch: 1,

@@ -24,7 +24,7 @@ pub(super) async fn run(workload: Workload) {
             _ if workload.is_stranded => elect(&workload, admin.client()).await,
             // A move may leave a single copy, where nobody promises anything about a power loss that takes
             // what is not flushed.
-            0 | 1 if workload.layout.is_durable => reassign(&workload, admin.client()).await,
+            0 | 1 if workload.is_lossless => reassign(&workload, admin.client()).await,
             2 => cancel(&workload, admin.client()).await,
             3 => elect(&workload, admin.client()).await,
             _ => change_voters(&workload, admin.client()).await,

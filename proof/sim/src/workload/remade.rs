@@ -22,7 +22,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(8);
 /// Makes topics until the workload stops.
 pub(super) async fn run(workload: Workload) {
     // One node is not down while its topics are deleted, but its journal has entries of several of them.
-    if workload.shape == Shape::One && !workload.layout.is_durable {
+    if workload.shape == Shape::One && !workload.layout.survives_power_losses() {
         return;
     }
     let Some(admin) = Admin::open(&workload) else {

@@ -1,4 +1,5 @@
-//! Clients that write, commit offsets and run transactions at a steady pace, through any loss.
+//! Clients that write, commit offsets, run transactions and work off a queue at a steady pace,
+//! through any loss.
 
 use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -11,13 +12,15 @@ use klamm_client::{
     ProducerRecord, StartAt, TopicPartition,
 };
 use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::admin::{Admin, all_done};
+use super::steady_jobs::{self, Deliveries, Worker};
 use super::{Workload, producers, readers};
 
-/// Three replicas, and a producer without idempotence. Transactions write here too.
-const PLAIN: &str = "plain";
+/// Three replicas, and a producer without idempotence. Transactions write here too, and a share
+/// group reads it.
+pub(crate) const PLAIN: &str = "plain";
 /// Two replicas.
 pub(crate) const PAIR: &str = "pair";
 /// One replica.
@@ -28,6 +31,7 @@ pub(crate) const KEYED: &str = "keyed";
 pub(crate) const TOPICS: [&str; 4] = [PLAIN, PAIR, SINGLE, KEYED];
 
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 const GROUP: &str = "steady";
 
 /// So many keys wait for their deletion, which puts a tombstone in a later segment than its value.
@@ -40,6 +44,7 @@ pub(crate) enum Service {
     Writes(&'static str),
     Commits,
     Transactions,
+    Jobs,
 }
 
 impl Service {
@@ -47,7 +52,7 @@ impl Service {
         TOPICS
             .map(Self::Writes)
             .into_iter()
-            .chain([Self::Commits, Self::Transactions])
+            .chain([Self::Commits, Self::Transactions, Self::Jobs])
     }
 
     /// Returns the topics that it writes.
@@ -56,6 +61,7 @@ impl Service {
             Self::Writes(topic) => vec![topic],
             Self::Commits => vec![OFFSETS_TOPIC],
             Self::Transactions => vec!["__transaction_state", PLAIN],
+            Self::Jobs => vec![SHARE_STATE_TOPIC, OFFSETS_TOPIC, PLAIN],
         }
     }
 }
@@ -98,6 +104,7 @@ pub(crate) struct SteadyClients {
     workload: Workload,
     admin: Admin,
     history: Rc<RefCell<History>>,
+    deliveries: Rc<RefCell<Deliveries>>,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -107,6 +114,7 @@ impl SteadyClients {
             workload: workload.clone(),
             admin: Admin::open(workload).expect("the default settings are valid"),
             history: Rc::default(),
+            deliveries: Rc::default(),
             tasks: Vec::new(),
         }
     }
@@ -116,11 +124,16 @@ impl SteadyClients {
         for topic in TOPICS {
             self.create(topic).await?;
         }
+        steady_jobs::prepare(&self.workload, &self.admin).await?;
+        // Brokers learn of the group's settings after the response.
+        sleep(Duration::from_secs(1)).await;
+
         for (number, service) in Service::all().enumerate() {
             let client = Client {
                 workload: self.workload.of_client(number),
                 service,
                 history: self.history.clone(),
+                deliveries: self.deliveries.clone(),
             };
             self.tasks.push(spawn_local(client.run()));
         }
@@ -191,6 +204,33 @@ impl SteadyClients {
         Ok(())
     }
 
+    /// Returns the lowest offset that the share group has received.
+    pub(crate) fn first_job(&self) -> Option<i64> {
+        self.deliveries.borrow().first().copied()
+    }
+
+    /// Lets a new member work until the share group has received all these offsets.
+    pub(crate) async fn finish_jobs(&self, offsets: &[i64]) -> Result<(), Box<dyn Error>> {
+        let name = self.workload.name("finisher");
+        let mut worker = Worker::open(&self.workload, &name, &self.deliveries)?;
+        let deadline = Instant::now() + READ_TIMEOUT;
+
+        for offset in offsets {
+            while !self.deliveries.borrow().contains(offset) {
+                if Instant::now() >= deadline {
+                    return Err(format!("it skips the record at {offset}").into());
+                }
+                if let Err(error) = worker.work().await {
+                    self.workload
+                        .trace
+                        .note(format_args!("{name} fails: {error}"));
+                    self.workload.pause(2000).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns all records that a consumer gets from a topic.
     pub(crate) async fn read(&self, topic: &str) -> Result<Vec<Record>, Box<dyn Error>> {
         let name = self.workload.name("auditor");
@@ -217,6 +257,7 @@ struct Client {
     workload: Workload,
     service: Service,
     history: Rc<RefCell<History>>,
+    deliveries: Rc<RefCell<Deliveries>>,
 }
 
 impl Client {
@@ -228,6 +269,7 @@ impl Client {
                 Service::Writes(topic) => self.write(&name, topic).await,
                 Service::Commits => self.commit().await,
                 Service::Transactions => self.transact(&name).await,
+                Service::Jobs => self.work(&name).await,
             };
             if let Err(error) = ended {
                 self.workload
@@ -292,6 +334,17 @@ impl Client {
             producer.commit_transaction().await?;
             self.note_served(began_ms);
             self.workload.pause(2000).await;
+        }
+        Ok(())
+    }
+
+    async fn work(&self, name: &str) -> Result<(), Box<dyn Error>> {
+        let mut worker = Worker::open(&self.workload, name, &self.deliveries)?;
+        while !self.workload.is_stopping() {
+            let began_ms = self.workload.trace.now_ms();
+            if worker.work().await? {
+                self.note_served(began_ms);
+            }
         }
         Ok(())
     }

@@ -17,12 +17,15 @@ impl Workload {
     /// Whether tombstones and markers expire during the run. A replica that does not flush could lose one again
     /// with its power, since seconds pass here where Linux has a day to write it.
     pub(super) fn expires_tombstones(&self) -> bool {
-        self.shape == Shape::One || self.layout.is_durable
+        self.shape == Shape::One || self.is_lossless
     }
 
     /// Returns the settings of a node, `name=value`.
     pub(crate) fn upkeep_settings(&self) -> Vec<String> {
-        let mut settings = vec!["share.coordinator.cold.partition.snapshot.interval.ms=1500"];
+        let mut settings = vec![
+            "share.coordinator.cold.partition.snapshot.interval.ms=1500",
+            "share.coordinator.state.topic.prune.interval.ms=1000",
+        ];
         if self.is_compacting() {
             settings.extend([
                 "log.roll.ms=700",
