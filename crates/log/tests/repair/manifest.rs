@@ -258,25 +258,24 @@ fn the_files_of_release_0_3_0_are_imported_and_removed_once_there_is_space() {
 }
 
 #[test]
-fn release_0_3_0_gets_the_damage_and_the_purged_offset_and_its_repair_is_noticed() {
+fn a_repair_by_0_3_0_after_a_rollback_from_0_4_0_is_noticed() {
     let disk = Node::filled().stop(true);
     let segment = files(&disk, ".log").remove(2);
     let bytes = disk::read_file(&disk, &segment, u64::MAX).unwrap();
     disk.erase(&segment).unwrap();
     let node = Node::start(disk);
-    node.log().manifest().raise_purged_offset(30).unwrap();
-    let hole = node.log().damage()[0].clone();
-
+    assert_ne!(node.kinds(), INTACT);
     let disk = node.stop(true);
-    let line = format!(
-        "missing {} {} {}",
-        hole.offsets.start, hole.offsets.end, hole.cause
-    );
-    assert_eq!(read(&disk, in_folder(".klamm-suspect")), marker_text(&line));
-    assert_eq!(read(&disk, in_folder(".klamm-purged")), marker_text("30"));
+    assert_eq!(private_files(&disk), [".klamm-manifest-0"]);
 
+    // Release 0.4.0 noted its export in the header, and 0.3.0 removed the exported file after the repair.
+    let text = read(&disk, manifest(&disk));
+    let (header, rest) = text.split_once("\ncrc32c ").unwrap();
+    let (_version, lines) = header.split_once('\n').unwrap();
+    let (_checksum, list) = rest.split_once('\n').unwrap();
+    let exported = marker_text(&format!("{lines}\nexported")) + list;
+    write(&disk, manifest(&disk), &exported);
     disk::replace_file(&disk, &segment, &bytes, true).unwrap();
-    disk.erase(&in_folder(".klamm-suspect")).unwrap();
     write_checkpoint_of_0_3_0(&disk);
     assert_eq!(Node::start(disk).kinds(), INTACT);
 }

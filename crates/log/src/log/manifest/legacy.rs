@@ -1,11 +1,8 @@
-//! Imports the marker files of release 0.3.0, and exports what a rollback to it needs.
-//!
-//! After a rollback, 0.3.0 lists the segments again and assumes that everything compacted is purged.
-//! So a healthy log usually needs no export beyond Kafka's checkpoints.
+//! Imports the marker files of release 0.3.0. A clean shutdown of 0.4.0 also wrote two of them, its *exports*.
 
 use std::path::Path;
 
-use super::{Manifest, SegmentEntry};
+use super::SegmentEntry;
 use crate::checkpoint::summed;
 use crate::disk::Disk;
 use crate::error::StorageError;
@@ -88,30 +85,13 @@ pub(in crate::log) fn remove_segment_list(
     Ok(())
 }
 
-/// Removes the files that [`export`] or release 0.3.0 has written.
+/// Removes the files of damaged ranges and of the purged offset.
 pub(super) fn remove_exports(home: &PartitionDir) -> Result<(), StorageError> {
     home.name_changed();
     home.remove_file(DAMAGE_FILE)?;
     home.remove_file(PURGED_FILE)?;
     // The file of damaged ranges overrides the manifest, so it must not return after a power loss.
     home.sync_names()
-}
-
-/// Writes what release 0.3.0 could not derive from the checkpoints.
-pub(super) fn export(
-    home: &PartitionDir,
-    manifest: &Manifest,
-    compacted_to: i64,
-) -> Result<(), StorageError> {
-    if manifest.purged_offset > compacted_to {
-        let lines = [manifest.purged_offset.to_string()];
-        summed::replace(home.disk(), &home.join(PURGED_FILE), lines)?;
-    }
-    if !manifest.damage.is_empty() {
-        let lines = manifest.damage.lines();
-        summed::replace(home.disk(), &home.join(DAMAGE_FILE), lines)?;
-    }
-    Ok(())
 }
 
 pub(super) fn read_damage(disk: &dyn Disk, dir: &Path) -> Result<Option<DamageList>, StorageError> {

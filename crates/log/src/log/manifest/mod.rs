@@ -37,7 +37,7 @@ pub(super) struct Manifest {
     /// Below this offset the log has had gaps between segments, so a gap there proves no loss.
     pub(super) sparse_below: i64,
     pub(super) damage: DamageList,
-    /// Whether a clean shutdown has exported the damage for release 0.3.0.
+    /// Whether a clean shutdown of 0.4.0 has exported the damage for release 0.3.0.
     pub(super) is_exported: bool,
     /// In the order of their base offsets.
     pub(super) segments: Vec<SegmentEntry>,

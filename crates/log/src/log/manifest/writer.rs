@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use klamm_protocol::Writer;
 
-use super::{ManifestFile, SegmentEntry, legacy};
+use super::{ManifestFile, SegmentEntry};
 use crate::error::StorageError;
 use crate::files::PartitionDir;
 use crate::log::{DamageList, LockedState, Log};
@@ -318,7 +318,7 @@ impl ManifestWriter<'_> {
         }))
     }
 
-    /// Seals the active segment's transaction index at a clean shutdown, and prepares a rollback.
+    /// Seals the active segment's transaction index at a clean shutdown.
     pub(in crate::log) fn close(&self, state: &LockedState) -> Result<(), StorageError> {
         let active = self.active_entry(state);
         let home = &self.log.home;
@@ -329,13 +329,7 @@ impl ManifestWriter<'_> {
                     file.change(|manifest| manifest.insert(active));
                 }
             }
-            file.write(home, /* sync */ false)?;
-
-            legacy::export(home, file.manifest(), self.log.compacted_to())?;
-            if !file.manifest().damage.is_empty() {
-                file.change(|manifest| manifest.is_exported = true);
-            }
-            file.save(home)
+            file.write(home, /* sync */ false)
         }))
     }
 
