@@ -232,8 +232,7 @@ zones_needs() {
 broker/zone-relay() {
   zones_needs
   build_debug --example workloads
-  build_earlier "$release_0_1"
-  KLAMM_EARLIER=$earlier KLAMM_STREAMS_EXAMPLES=$debug/examples step python3 -m harness zones
+  KLAMM_STREAMS_EXAMPLES=$debug/examples step python3 -m harness zones
 }
 
 # The bytes between zones beside Apache Kafka's, and the bill beside the kernel's counters. Needs root.

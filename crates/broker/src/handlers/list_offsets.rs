@@ -7,8 +7,6 @@
 //! A sole in-sync replica first lets its running sync finish. A consumer's offsets then cover what `acks=1` has just
 //! acknowledged, as they do on a single Kafka broker.
 //!
-//! A timestamp far below the special ones asks the other way round, for the time at an offset (`metrics/lag.rs`).
-//!
 //! Every question that reads the log is answered on a helper thread, one partition after the other.
 
 use std::collections::HashSet;
@@ -17,7 +15,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_log::{Log, RecordPosition, StorageError};
-use klamm_protocol::extensions::old_spellings::list_record_times::offset_in_question;
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use klamm_protocol::messages::list_offsets_response::{
@@ -256,8 +253,7 @@ impl Question {
 
     /// Whether the answer is in the log's files, and so may take a wait for the disk.
     fn reads_log(&self) -> bool {
-        let timestamp = self.asked.timestamp;
-        matches!(timestamp, 0.. | MAX_TIMESTAMP) || offset_in_question(timestamp).is_some()
+        matches!(self.asked.timestamp, 0.. | MAX_TIMESTAMP)
     }
 
     fn find_locally(&self) -> Result<TimestampAndOffset, ErrorCode> {
@@ -396,19 +392,6 @@ fn find(
         } else {
             Ok(found)
         };
-    }
-
-    // The timestamp encodes an offset. The answer is the first committed batch that a consumer there has yet to read.
-    if let Some(offset) = offset_in_question(asked.timestamp) {
-        let (offset, timestamp) = partition
-            .batch_reader()
-            .first_waiting_batch(offset)
-            .ok_or(not_available)?;
-        return Ok(TimestampAndOffset {
-            timestamp,
-            offset,
-            leader_epoch: -1,
-        });
     }
 
     let special = SPECIALS

@@ -50,8 +50,8 @@ use crate::{Error, Operation, time};
 const EXAMINATION_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time for one request that a hanging node, or a quorum without a leader, would never answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-/// The names of the first checks; [`checks`] has all. Scripts select findings by them.
-pub const CHECKS: [&str; 31] = [
+/// The names of all checks. Scripts select findings by them.
+const CHECKS: &[&str] = &[
     "no-controller",
     "voter-behind",
     "broker-fenced",
@@ -83,10 +83,6 @@ pub const CHECKS: [&str; 31] = [
     "throttle-left",
     "backup",
     "not-examined",
-];
-
-/// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 44] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -135,7 +131,7 @@ const LATER_CHECKS: [&str; 44] = [
 
 /// Returns the name of every check.
 pub fn checks() -> Vec<&'static str> {
-    CHECKS.into_iter().chain(LATER_CHECKS).collect()
+    CHECKS.to_vec()
 }
 
 /// How urgent a finding is, the most urgent first.
