@@ -108,7 +108,7 @@ pub struct Findings {
     pub under_min_isr: Vec<TopicPartition>,
     /// Partitions with replicas out of sync. Replicas that a move is still copying do not count.
     pub under_replicated: Vec<TopicPartition>,
-    /// Disks that are full or do not respond (silent), each with its broker. Only [`check`] asks for them.
+    /// Disks that reject writes for lack of space, or do not respond, each with its broker. Only [`check`] asks for them.
     pub stopped_disks: Vec<(i32, Disk)>,
     /// Serving brokers that refused or failed to report the state of their disks, each with the
     /// reason.
@@ -360,10 +360,10 @@ impl Findings {
             }
             match answer {
                 Answer::Known(condition) => {
-                    let stopped = condition
-                        .disks
-                        .iter()
-                        .filter(|disk| matches!(disk.state.as_str(), "full" | "silent"));
+                    // A nearly full disk rejects producers' writes too.
+                    let stopped = condition.disks.iter().filter(|disk| {
+                        matches!(disk.state.as_str(), "nearly-full" | "full" | "silent")
+                    });
                     self.stopped_disks
                         .extend(stopped.map(|disk| (*broker, disk.clone())));
                     for disk in &condition.disks {
@@ -703,7 +703,7 @@ mod tests {
             ..Disk::default()
         };
         let condition = Condition {
-            disks: vec![disk("nearly-full"), disk("full")],
+            disks: vec![disk("slow"), disk("nearly-full"), disk("full")],
             ..Condition::default()
         };
         let silent = || Answer::Failed("it was silent".to_owned());
@@ -722,7 +722,10 @@ mod tests {
         findings.note_conditions(&(1..).zip(answers).collect());
         assert_eq!(
             findings.problems(),
-            ["1 broker does not serve", "1 disk is full or unresponsive"]
+            [
+                "1 broker does not serve",
+                "2 disks are full or unresponsive"
+            ]
         );
         assert_eq!(
             Vec::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)),
