@@ -187,10 +187,10 @@ fn what_has_no_effect_is_told() {
         texts,
         [
             ":7: num.partitions is set again later, which overrides this value",
-            ":3: sasl.login.class has no effect: Klamm loads no Java classes",
             ":6: listener.name.a.num.partitions has no effect: set it for the node, without a \
              listener.name.<listener> prefix",
             ":1: num.io.threads has no effect: it does not apply to Klamm",
+            ":3: sasl.login.class has no effect: Klamm loads no Java classes",
             ":5: zookeeper.session.timeout.ms no longer exists since Kafka 4.0 and has no effect",
         ]
     );
