@@ -13,10 +13,6 @@ const READERS: &[(&str, &str)] = &[
         "MySQL has one code for all failures to send its binlog",
     ),
     (
-        "crates/client/src/producer/delivery.rs",
-        "a released variant has only a text, in which this file stores a code and finds it again",
-    ),
-    (
         "crates/connect-api/src/wording.rs",
         "a trace is only a text; this file writes and reads the record that it names",
     ),
@@ -72,10 +68,6 @@ const READERS: &[(&str, &str)] = &[
     (
         "crates/cli/src/commands/cluster/dev/processes.rs",
         "waits for the line with which a child process says that it is ready",
-    ),
-    (
-        "crates/cli/src/terminal/advice.rs",
-        "rewords a released error of the client, which has only a text for an answer in HTTP",
     ),
     (
         "crates/cli/src/terminal/rights.rs",

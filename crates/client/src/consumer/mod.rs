@@ -22,7 +22,6 @@ mod group_driver;
 mod group_heartbeat;
 mod manual_store;
 mod monitor;
-pub(crate) mod origin;
 mod pattern;
 mod positions;
 mod read_replicas;
@@ -31,6 +30,7 @@ pub(crate) mod share;
 mod state;
 mod stream;
 pub(crate) mod streams;
+mod topics_read;
 mod unknown_topics;
 
 use std::collections::BTreeMap;
@@ -57,6 +57,7 @@ use crate::clock::now_ms;
 use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ConsumerConfig};
 use crate::group::offsets::{Committer, ConsumedOffsets, GroupMetadata, GroupOffset};
+use crate::group::origin::Origin;
 use crate::{Admin, AdminError, TopicPartition};
 
 /// A consumer. Fetches ahead in the background; [`Consumer::next`] hands out what has come.
@@ -413,7 +414,7 @@ impl Consumer {
     /// records.
     pub fn group_metadata(&self) -> Option<GroupMetadata> {
         let group_id = self.shared.config.group_id.clone()?;
-        let origin = origin::Origin::of(&self.shared);
+        let origin = Origin::of(Arc::downgrade(&self.shared));
         let state = self.shared.state.lock();
         if !state.topics.is_empty()
             && (state.committer.generation < 0 || state.has_unreported_loss())

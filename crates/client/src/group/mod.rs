@@ -3,5 +3,6 @@
 
 pub(crate) mod leave;
 pub(crate) mod offsets;
+pub(crate) mod origin;
 pub(crate) mod subscription;
 pub(crate) mod topic_ids;

@@ -16,10 +16,10 @@ use klamm_protocol::messages::offset_fetch_request::{
 use klamm_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
 use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 
+use super::origin::Origin;
 use super::topic_ids::{self, CommitTopics, TopicIds, TopicOffsets, names_of};
 use crate::cluster::{Cluster, Coordinator, Metadata};
 use crate::connection::Connection;
-use crate::consumer::origin::Origin;
 use crate::topic_partition::by_topic;
 use crate::{RequestError, TopicPartition};
 

@@ -18,11 +18,11 @@ use tokio::task::JoinHandle;
 use self::membership::Membership;
 pub use self::membership::{StreamsNews, StreamsStatus};
 pub use self::profile::{StreamsEndpoint, StreamsProfile};
-use super::origin::Origin;
 use super::{Consumer, GroupMetadata, StartAt, commit};
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::group::offsets::{Commit, Committer, OffsetsError};
+use crate::group::origin::Origin;
 use crate::group::topic_ids::TopicIds;
 use crate::{AdminError, GroupOffset, Refusal, StreamsTask, StreamsTasks, TopicPartition};
 

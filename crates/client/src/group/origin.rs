@@ -4,21 +4,30 @@
 //! when it read them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
-use super::ConsumerShared;
+use super::offsets::GroupOffset;
+use super::topic_ids::TopicIds;
 use crate::TopicPartition;
-use crate::group::offsets::GroupOffset;
-use crate::group::topic_ids::TopicIds;
+
+/// A consumer, as its group metadata sees it.
+pub(crate) trait TopicReader: Send + Sync {
+    /// Returns the topics that these offsets were read from. There are none if it reads another cluster.
+    fn topics_read(
+        &self,
+        cluster_id: &str,
+        offsets: &BTreeMap<TopicPartition, GroupOffset>,
+    ) -> TopicIds;
+}
 
 /// A consumer that may have been closed; by default there is none. All origins are equal, because they are no part of
 /// an identity in a group.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Origin(Weak<ConsumerShared>);
+pub(crate) struct Origin(Option<Weak<dyn TopicReader>>);
 
 impl Origin {
-    pub(super) fn of(consumer: &Arc<ConsumerShared>) -> Self {
-        Self(Arc::downgrade(consumer))
+    pub(crate) fn of(consumer: Weak<impl TopicReader + 'static>) -> Self {
+        Self(Some(consumer))
     }
 
     /// Returns the topics that these offsets were read from. There are none if the consumer is closed, or reads
@@ -28,14 +37,10 @@ impl Origin {
         cluster_id: Option<&str>,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
     ) -> TopicIds {
-        if let Some(consumer) = self.0.upgrade()
-            && cluster_id.is_some()
-            && consumer.cluster.metadata().cluster_id.as_deref() == cluster_id
-        {
-            let state = consumer.state.lock();
-            return state.positions.topics_of_deliveries(offsets);
+        match (self.0.as_ref().and_then(Weak::upgrade), cluster_id) {
+            (Some(consumer), Some(cluster_id)) => consumer.topics_read(cluster_id, offsets),
+            _ => TopicIds::new(),
         }
-        TopicIds::new()
     }
 }
 
