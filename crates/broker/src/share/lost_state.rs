@@ -6,8 +6,6 @@
 //! A state is also missing while it is being initialized, and after it was deleted on purpose. No member is
 //! assigned the partition in either case, so only an assignment proves a loss.
 
-use std::time::Duration;
-
 use klamm_coordinator::{ShareStateKey, ShareStateResult};
 use klamm_protocol::ErrorCode;
 
@@ -15,7 +13,6 @@ use super::SharedPartitions;
 use super::shared_partition::SharedPartition;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::events::{Event, EventKind};
-use crate::limits::SHARE_COORDINATOR_RETRY_MS_MIN;
 
 /// The share coordinator's error for a read or write of a state that it does not have.
 pub(super) const NO_STATE: ErrorCode = ErrorCode::INVALID_REQUEST;
@@ -39,11 +36,7 @@ impl SharedPartition {
         match read().await {
             Err(NO_STATE) => {
                 let start_offset = self.partition.log_start_offset();
-                if let Err(error) = self.restore(shares, start_offset).await {
-                    // A waiting fetch begins the next load as soon as this one has failed.
-                    tokio::time::sleep(Duration::from_millis(SHARE_COORDINATOR_RETRY_MS_MIN)).await;
-                    return Err(error);
-                }
+                self.restore(shares, start_offset).await?;
                 read().await
             }
             stored => stored,

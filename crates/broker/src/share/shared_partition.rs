@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use klamm_config::OffsetReset;
 use klamm_coordinator::{ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateReply};
@@ -25,6 +26,7 @@ use super::settings::ShareSettings;
 use super::timers::Alarm;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::environment::{Help, TaskThread};
+use crate::limits::SHARE_COORDINATOR_RETRY_MS_MIN;
 use crate::replicas::partition::{OffsetWaiters, Partition, Reader, WaiterGuard};
 use crate::tier::TierError;
 
@@ -165,7 +167,11 @@ impl SharedPartition {
                 self.changed.wake_all();
                 self.bury(&shares, letters);
             }
-            Err(error) => shares.forget(&self, error),
+            Err(error) => {
+                // A waiting fetch begins the next load as soon as this one has failed.
+                tokio::time::sleep(Duration::from_millis(SHARE_COORDINATOR_RETRY_MS_MIN)).await;
+                shares.forget(&self, error);
+            }
         }
     }
 
