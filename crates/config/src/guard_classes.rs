@@ -14,33 +14,27 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 pub struct GuardClass {
     /// The setting's name.
     pub name: &'static str,
-    /// The feature of Klamm that replaces the class.
-    pub replacement: &'static str,
-    /// The page of the manual about that feature.
-    pub page: &'static str,
+    /// Names the feature of Klamm that replaces the class, and its page in the manual.
+    pub advice: &'static str,
 }
 
 const GUARD_CLASSES: [GuardClass; 4] = [
     GuardClass {
         name: "create.topic.policy.class.name",
-        replacement: "topic rules",
-        page: "topic-rules",
+        advice: "use topic rules instead, see `klamm manual topic-rules`",
     },
     GuardClass {
         name: "alter.config.policy.class.name",
-        replacement: "topic rules",
-        page: "topic-rules",
+        advice: "use topic rules instead, see `klamm manual topic-rules`",
     },
     GuardClass {
         name: "client.quota.callback.class",
-        replacement: "quotas for users and client ids",
-        page: "quotas",
+        advice: "use quotas for users and client ids instead, see `klamm manual quotas`",
     },
     // A provider can decide which certificates are trusted, or allow only certified algorithms.
     GuardClass {
         name: "security.providers",
-        replacement: "the built-in TLS settings",
-        page: "tls",
+        advice: "use the built-in TLS settings instead, see `klamm manual tls`",
     },
 ];
 
@@ -70,8 +64,8 @@ pub(crate) fn check(layers: &Layers) -> Result<(), Conflict> {
         if let Some(class) = class_of(guard.name) {
             return Err(Conflict::new(format!(
                 "{} is {class}, but Klamm cannot run Java classes, so its restrictions would not be enforced; remove \
-                 the setting and use {} instead, see `klamm manual {}`",
-                guard.name, guard.replacement, guard.page
+                 the setting and {}",
+                guard.name, guard.advice
             )));
         }
     }

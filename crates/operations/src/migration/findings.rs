@@ -162,8 +162,7 @@ impl Inventory {
             match GuardClass::of(name) {
                 Some(guard) => finding
                     .because("Klamm does not load Java classes, and a node with this setting does not start.")
-                    .step(format!("leave the setting out, and use {} instead:", guard.replacement))
-                    .run(format!("klamm manual {}", guard.page)),
+                    .step(format!("leave the setting out, and {}", guard.advice)),
                 None => finding
                     .because("Klamm does not load Java classes, so this plug-in will not run in the new cluster.")
                     .step("do without the plug-in, or use Klamm's equivalent setting:")
