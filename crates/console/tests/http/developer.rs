@@ -262,6 +262,7 @@ async fn a_masked_letter_goes_back_whole_and_cannot_be_edited() {
             .is(303);
     }
     company.allow("TOPIC", "*", &["READ", "WRITE"]).await;
+    company.allow_schemas().await;
     let context = [
         ("__connect.errors.topic", "customers"),
         ("__connect.errors.exception.message", "SECRET-error"),

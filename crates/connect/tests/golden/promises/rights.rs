@@ -86,7 +86,12 @@ async fn add_acl(
 
 impl Stage {
     async fn start() -> Self {
+        Self::with_wildcard_topics_only("true").await
+    }
+
+    async fn with_wildcard_topics_only(value: &str) -> Self {
         let broker = klamm_embedded::Broker::start_with(&[
+            ("klamm.acl.wildcard.topics.only", value),
             (
                 "listener.security.protocol.map",
                 "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -436,7 +441,9 @@ async fn a_reader_sees_no_secret_and_a_watcher_no_trace() {
 
 #[tokio::test]
 async fn a_grant_on_all_topics_neither_shows_nor_moves_a_secret() {
-    let (stage, none) = (Stage::start().await, Value::Null);
+    // As in Kafka, a grant on all topics then covers connectors too.
+    let stage = Stage::with_wildcard_topics_only("false").await;
+    let none = Value::Null;
     let plugins = format!("{FILE_PLUGINS}*");
     for (user, operation, resource) in [
         ("ann", AlterConfigs, "*"),
