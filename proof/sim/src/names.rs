@@ -15,6 +15,8 @@ pub(crate) const OUTPUT: &str = TOPICS[1];
 pub(crate) const MIGRATING_GROUP: &str = "migrating";
 /// The topic that allows unclean elections.
 pub(crate) const UNCLEAN_TOPIC: &str = "unclean";
+/// The replicated topic of the steady clients.
+pub(crate) const PLAIN_TOPIC: &str = "plain";
 /// The changelog of the Streams application's store.
 pub(crate) const CHANGELOG: &str = "tallies-tallies-changelog";
 

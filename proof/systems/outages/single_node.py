@@ -54,7 +54,7 @@ def read_topic(broker: str, topic: str) -> dict[tuple[int, int], str]:
     consumer = Consumer({**load.client_settings(broker), "group.id": "checker", "enable.partition.eof": True})
     consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(load.PARTITIONS)])
     records = {}
-    ended = set()
+    ended: set[int | None] = set()
     while len(ended) < load.PARTITIONS:
         message = consumer.poll(PATIENCE_SECONDS)
         assert message is not None, f"{topic} cannot be read"

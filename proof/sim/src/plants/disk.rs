@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{Plant, Plants};
 use crate::journal::is_journal;
-use crate::workload::steady::PLAIN;
+use crate::names::PLAIN_TOPIC;
 
 impl Plants {
     pub(crate) fn swallows_write(&self, path: &Path) -> bool {
@@ -20,7 +20,7 @@ impl Plants {
     pub(crate) fn swallows_sync(&self, path: &Path) -> bool {
         let is_lost = is(path, "topic-", "log") && self.is(Plant::LostFsync);
         is_lost
-            || is(path, PLAIN, "log") && self.is(Plant::DurableOffsetWrong)
+            || is(path, PLAIN_TOPIC, "log") && self.is(Plant::DurableOffsetWrong)
             || is_journal(path) && self.is(Plant::DurableOffsetWrong)
             || is_journal(path) && self.is(Plant::JournalNotSynced)
             || is(path, "__cluster_metadata-", "log") && self.is(Plant::MetadataNotFlushed)

@@ -20,7 +20,7 @@ use super::{Workload, producers, readers};
 
 /// Three replicas, and a producer without idempotence. Transactions write here too, and a share
 /// group reads it.
-pub(crate) const PLAIN: &str = "plain";
+pub(crate) const PLAIN: &str = crate::names::PLAIN_TOPIC;
 /// Two replicas.
 pub(crate) const PAIR: &str = "pair";
 /// One replica.
