@@ -260,6 +260,26 @@ def table(out: Path) -> None:
     node.pack(out / "table.tar.gz", "data", "warehouse")
 
 
+def summaries(out: Path) -> None:
+    """Only a log directory with many logs gets their summaries at a clean shutdown."""
+    node = Node({**SETTINGS})
+    node.start()
+    node.klamm(f"topic create wide --partitions 260 {SMALL_SEGMENTS}")
+    for value in ("a", "b", "c"):
+        node.klamm("produce wide --partition 259", value)
+    node.stop()
+    node.wait_for_file(".klamm_log_summaries")
+    node.pack(out / "summaries.tar.gz", "data")
+
+
+def cluster_plan(out: Path) -> None:
+    node = Node({})
+    node.klamm("cluster init prod kafka-1 kafka-2 kafka-3 --registry kafka-2")
+    # This file has an absolute path, and every run writes it again.
+    (node.root / "prod/admin.properties").unlink()
+    node.pack(out / "cluster-plan.tar.gz", "prod")
+
+
 def main() -> None:
     if len(sys.argv) != 2:
         sys.exit(__doc__)
@@ -271,6 +291,8 @@ def main() -> None:
     services(out)
     schedule(out)
     table(out)
+    summaries(out)
+    cluster_plan(out)
 
 
 if __name__ == "__main__":

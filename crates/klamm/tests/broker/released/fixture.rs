@@ -12,7 +12,7 @@ use super::unpack;
 use crate::binary::{Run, command};
 
 /// The directories that have the archives.
-const RELEASES: [&str; 1] = ["0.3.0"];
+const RELEASES: [&str; 2] = ["0.3.0", "0.4.0"];
 
 pub(super) struct Fixture {
     /// Declared before the directory, so that the node ends before its files are removed.
@@ -24,7 +24,14 @@ pub(super) struct Fixture {
 
 impl Fixture {
     pub(super) fn of_each_release(archive: &str) -> impl Iterator<Item = Self> {
-        RELEASES.into_iter().map(move |release| {
+        Self::since(RELEASES[0], archive)
+    }
+
+    /// Returns the archive of this release and of each later one.
+    pub(super) fn since(first: &str, archive: &str) -> impl Iterator<Item = Self> {
+        let position = RELEASES.iter().position(|release| *release == first);
+        let releases = &RELEASES[position.expect("a release")..];
+        releases.iter().map(move |release| {
             let root = tempfile::tempdir().unwrap();
             unpack(&format!("released/{release}/{archive}.tar.gz"), root.path());
             Self {

@@ -3,7 +3,7 @@
 use std::fs;
 
 use klamm_harness::waiting::{equal, until};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::fixture::{Fixture, columns};
 
@@ -147,6 +147,35 @@ fn after_a_power_loss_the_journal_is_replayed_and_the_open_transaction_is_aborte
             fixture.out("consume payments -e --property isolation.level=read_uncommitted"),
             "open\nlater\n"
         );
+    }
+}
+
+#[test]
+fn logs_open_from_their_summaries() {
+    for mut fixture in Fixture::since("0.4.0", "summaries") {
+        assert!(fixture.path("data/.klamm_log_summaries").exists());
+        fixture.start();
+        assert_eq!(fixture.records("wide -p 259"), ["0:=a", "1:=b", "2:=c"]);
+        assert_eq!(
+            fixture.out_with_input("produce wide --partition 259 --print-offsets", "d"),
+            "259 3\n"
+        );
+    }
+}
+
+#[test]
+fn a_cluster_plan_keeps_its_machines_and_its_ca_when_a_broker_is_added() {
+    for fixture in Fixture::since("0.4.0", "cluster-plan") {
+        let read = |name: &str| fs::read_to_string(fixture.path(name)).unwrap();
+        let plan = || serde_json::from_str::<Value>(&read("prod/cluster.json")).unwrap();
+        let (before, ca) = (plan(), read("prod/ca.pem"));
+
+        fixture.out("cluster init prod kafka-4");
+        let after = plan();
+        let machines = after["machines"].as_array().unwrap();
+        assert_eq!(machines[..3], before["machines"].as_array().unwrap()[..]);
+        assert_eq!(machines[3]["host"], "kafka-4");
+        assert_eq!(read("prod/ca.pem"), ca);
     }
 }
 
