@@ -57,7 +57,7 @@ impl Security {
             }),
             Some(StoredCredential::Token(id)) => {
                 let now_ms = self.node().environment().clock.now_ms();
-                let token = image.delegation_tokens.get(&**id);
+                let token = image.delegation_tokens.get(id);
                 token.is_some_and(|token| token.expiration_timestamp > now_ms)
             }
         }

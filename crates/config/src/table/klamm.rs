@@ -87,7 +87,7 @@ settings! { pub(super) KLAMM:
     boolean "klamm.durable.writes.enable" = "true", any, read_only, done:
         "Whether a leader that is the only in-sync replica syncs records before it commits them, and all other records \
          are synced within about a second. With `false`, only `flush.messages` and `flush.ms` cause syncs, as in \
-         Kafka. See [durability](replication.md#durability).";
+         Kafka. See [fsync](producers.md#survive-a-power-failure-with-fsync).";
     boolean "klamm.log.cleaner.wait.for.replicas" = "true", any, cluster_wide, done:
         "Whether compaction keeps tombstones and transaction markers until every replica has them; with `false` an offline replica misses them, as in Kafka.";
     long "klamm.metadata.reserve.bytes" = "16777216", at_least(0), cluster_wide, done:

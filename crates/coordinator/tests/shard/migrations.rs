@@ -19,6 +19,7 @@ fn stress_no_partition_has_two_owners_whenever_the_group_is_converted() {
     convert_at_every_step(0..30);
 }
 
+#[expect(clippy::print_stdout, reason = "a failure shows its seed")]
 fn convert_at_every_step(seeds: std::ops::Range<u64>) {
     let mut upgrades_in_a_rebalance = 0;
     let mut downgrades = 0;
