@@ -1,4 +1,4 @@
-//! What a client does before it has reached a broker.
+//! Tests of a client that has not reached a broker yet.
 
 use klamm_client::{
     Acks, Assignor, AutoOffsetReset, Compression, ConfigError, ConsumerConfig, Header, Producer,

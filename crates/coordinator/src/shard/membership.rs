@@ -151,7 +151,7 @@ impl Shard {
         if is_refused {
             turn.answer_sync(parked, sync_error(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
         } else if unavailable == Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) {
-            // That error is fatal for Java's clients here. The rebalance is lost, so they must join again.
+            // Java's clients treat this error as fatal here. The rebalance is lost, so they must rejoin.
             turn.answer_sync(parked, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
         } else if let Some(error) = unavailable {
             turn.answer_sync(parked, sync_error(error));

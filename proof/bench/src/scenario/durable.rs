@@ -1,4 +1,4 @@
-//! What a single node's default costs: each acknowledgement waits for a sync.
+//! This scenario measures a single node's default, where each acknowledgement waits for a sync.
 
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::Result;

@@ -27,7 +27,7 @@ const FLUSH_DELAY_MAX: Duration = Duration::from_millis(2500);
 
 const ACKS_ALL: i16 = -1;
 
-/// What is known to be safe, and what still waits for a flush.
+/// The state that is known to be durable, and the state that still waits for a flush.
 #[derive(Default)]
 pub(super) struct Durability {
     /// Whether the nodes have the setting enabled.

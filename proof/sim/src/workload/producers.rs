@@ -30,7 +30,7 @@ pub(super) async fn run(workload: Workload, index: u32) {
     let name = workload.name("producer");
     let in_flight_max = *workload.dice.pick(&["1", "5"]);
     // With `acks=1`, only a single node keeps a record. A power loss may take it, and the model
-    // begins anew then only if committed records may be gone too.
+    // restarts then only if committed records may be gone too.
     let is_kept_alone = workload.is_lossless || !workload.layout.survives_power_losses();
     let is_kept = acks == "all" || (workload.shape == Shape::One && is_kept_alone);
     let promise = if is_idempotent {

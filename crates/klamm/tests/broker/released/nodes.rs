@@ -168,7 +168,8 @@ fn a_cluster_plan_keeps_its_machines_and_its_ca_when_a_broker_is_added() {
     for fixture in Fixture::since("0.4.0", "cluster-plan") {
         let read = |name: &str| fs::read_to_string(fixture.path(name)).unwrap();
         let plan = || serde_json::from_str::<Value>(&read("prod/cluster.json")).unwrap();
-        let (before, ca) = (plan(), read("prod/ca.pem"));
+        let before = plan();
+        let ca = read("prod/ca.pem");
 
         fixture.out("cluster init prod kafka-4");
         let after = plan();
