@@ -1,14 +1,6 @@
 //! Two extensions that are still spelled as odd values in Kafka's requests, because release 0.4.0 sends and stores
 //! them that way.
 
-/// ListRecordTimes as a ListOffsets request, with timestamps far below Kafka's special ones.
-pub mod list_record_times {
-    /// Returns the offset whose time a timestamp asks for, if it does.
-    pub fn offset_in_question(timestamp: i64) -> Option<i64> {
-        (timestamp < i64::MIN / 2).then(|| timestamp - i64::MIN)
-    }
-}
-
 /// AlterScramKeys as AlterUserScramCredentials. Brokers forward it in this spelling, which every controller of
 /// Klamm knows and Kafka's refuses.
 pub mod alter_scram_keys {
