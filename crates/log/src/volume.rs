@@ -49,7 +49,7 @@ impl Volume {
     pub(crate) fn new(disk: &dyn Disk, path: &Path) -> Self {
         Self {
             path: path.to_owned(),
-            reports_errors: disk.syncs_volumes(),
+            reports_errors: disk.syncs_volume(path),
             syncs_begun: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             lost: Mutex::new(None),

@@ -164,7 +164,7 @@ fn folders_that_changed_during_the_stop_are_read() {
     let summarized = load(&dirs, 2).summarized;
     assert_eq!(
         summarized,
-        if RealDisk.syncs_volumes() {
+        if RealDisk.syncs_volume(folder.path()) {
             MANY_LOGS - 2
         } else {
             0
@@ -232,7 +232,7 @@ fn a_start_after_a_kill_recovers_only_the_logs_that_changed() {
         let summarized = load(&dirs, 2).summarized;
         (seen(&dirs), summarized)
     };
-    let is_supported = RealDisk.syncs_volumes() && RealDisk.boot_id().is_some();
+    let is_supported = RealDisk.syncs_volume(folder.path()) && RealDisk.boot_id().is_some();
     let (first, second) = (start(), start());
     assert_eq!(first.1, if is_supported { MANY_LOGS - 5 } else { 0 });
     assert!(first.0[0].contains("other"), "{}", first.0[0]);

@@ -4,23 +4,31 @@ use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::BorrowedFd;
+use std::path::Path;
 use std::time::Duration;
 
-use rustix::fs::{Advice, FallocateFlags};
+use rustix::fs::{Advice, FallocateFlags, FsWord};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::net::{SendFlags, sockopt};
 
 /// The first kernel version in which syncing a volume reports writes that failed.
 const VOLUME_SYNC_SINCE: (u32, u32) = (5, 8);
+/// The type of FUSE file systems. The kernel does not pass a sync of the volume on to most of them.
+const FUSE_MAGIC: FsWord = 0x6573_5546;
 
 /// Makes all writes to the volume of this folder durable.
 pub fn sync_volume(folder: &File) -> io::Result<()> {
     Ok(rustix::fs::syncfs(folder)?)
 }
 
-/// Returns whether [`sync_volume`] fails if a write was lost.
-pub fn syncs_volumes() -> bool {
-    kernel_version(&rustix::system::uname().release().to_string_lossy()) >= VOLUME_SYNC_SINCE
+/// Returns whether [`sync_volume`] makes the writes below this path durable, and fails if one was lost.
+pub fn syncs_volume(path: &Path) -> bool {
+    // A directory that does not exist yet will be on the volume of its nearest ancestor.
+    let mut ancestors = path.ancestors();
+    let volume = ancestors.find_map(|ancestor| rustix::fs::statfs(ancestor).ok());
+    let is_fuse = volume.is_some_and(|volume| volume.f_type == FUSE_MAGIC);
+    let kernel = kernel_version(&rustix::system::uname().release().to_string_lossy());
+    !is_fuse && kernel >= VOLUME_SYNC_SINCE
 }
 
 /// Returns the first two numbers of a kernel's release, as in `5.15.0-91-generic`.
@@ -63,7 +71,7 @@ pub fn forget_cached(file: &File) {
 /// Only on ext4, which otherwise accounts for every appended block by itself, and never from the last tenth of a
 /// volume. XFS reserves ahead by itself, and Btrfs would stop compressing.
 pub fn reserve(file: &File, position: u64, length: u64) {
-    const EXT4: rustix::fs::FsWord = 0xef53;
+    const EXT4: FsWord = 0xef53;
     if rustix::fs::fstatfs(file)
         .is_ok_and(|volume| volume.f_type == EXT4 && volume.f_bavail > volume.f_blocks / 10)
     {

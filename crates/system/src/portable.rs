@@ -17,7 +17,7 @@ pub fn sync_volume(folder: &File) -> io::Result<()> {
 
 /// [`sync_volume`] reports no lost write, so files have to be synced one by one.
 #[cfg(unix)]
-pub fn syncs_volumes() -> bool {
+pub fn syncs_volume(_path: &std::path::Path) -> bool {
     false
 }
 

@@ -196,8 +196,8 @@ impl Disk for ReserveDisk {
         self.0.disk.sync_volume(path)
     }
 
-    fn syncs_volumes(&self) -> bool {
-        self.0.disk.syncs_volumes()
+    fn syncs_volume(&self, path: &Path) -> bool {
+        self.0.disk.syncs_volume(path)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {

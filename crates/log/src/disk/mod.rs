@@ -68,9 +68,9 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// one.
     fn sync_volume(&self, path: &Path) -> io::Result<()>;
 
-    /// Whether [`sync_volume`](Self::sync_volume) fails if a write was lost. If not, files must be
-    /// synced one by one.
-    fn syncs_volumes(&self) -> bool {
+    /// Whether [`sync_volume`](Self::sync_volume) works for `path`, and fails if a write was lost. If
+    /// not, files must be synced one by one.
+    fn syncs_volume(&self, _path: &Path) -> bool {
         true
     }
 

@@ -122,8 +122,8 @@ impl Disk for RealDisk {
         }
     }
 
-    fn syncs_volumes(&self) -> bool {
-        klamm_system::syncs_volumes()
+    fn syncs_volume(&self, path: &Path) -> bool {
+        klamm_system::syncs_volume(path)
     }
 
     /// The kind of lock that a running Kafka takes, and no other: on NFS two kinds exclude each other within

@@ -237,8 +237,8 @@ impl Disk for SparingDisk {
         self.run(|disk| disk.sync_volume(path))
     }
 
-    fn syncs_volumes(&self) -> bool {
-        self.disk.syncs_volumes()
+    fn syncs_volume(&self, path: &Path) -> bool {
+        self.disk.syncs_volume(path)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {

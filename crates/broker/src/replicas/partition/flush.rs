@@ -161,7 +161,7 @@ impl Flusher<'_> {
             return false;
         }
 
-        // An acknowledgement never rests on a sync of the volume, which some FUSE file systems ignore.
+        // A request that waits needs the group commit, which does not wait for other programs' writes.
         if self.is_awaited_by_commit() || self.owes_flush() {
             self.start();
             return false;
