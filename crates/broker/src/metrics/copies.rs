@@ -119,7 +119,9 @@ fn write_scrub(page: &mut Page, metrics: &Metrics) {
 }
 
 pub(super) fn fact(metrics: &Metrics) -> Value {
+    // A repair changes the flaws, then the counters, then this flag. With no flaw and no flag, the counters are final.
     let copies = flawed_copies(metrics);
+    let is_repairing = metrics.replicas().repairs().is_repairing();
     let flaw_count: usize = copies.iter().map(|copy| copy.ranges().count()).sum();
     let flaws = copies.iter().flat_map(|copy| {
         let flaws = copy.ranges();
@@ -133,6 +135,7 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
         "at_ms": metrics.node().environment().clock.now_ms(),
         "flaws": Value::from_iter(flaws.take(COPIES_ENTRIES_MAX)),
         "flaw_count": flaw_count,
+        "is_repairing": is_repairing,
         "repaired_offsets": counts.repaired_offsets.load(Relaxed),
         "elections": elections,
         "load_failures": load_failures(metrics),

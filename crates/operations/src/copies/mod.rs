@@ -33,6 +33,9 @@ pub struct Copies {
     pub flaws: Vec<Flaw>,
     /// The number of all its flaws.
     pub flaw_count: usize,
+    /// Whether a repair is running, which `repaired_offsets` may not count yet.
+    #[serde(default)]
+    pub is_repairing: bool,
     /// The offsets that it has fetched from other replicas since its start.
     pub repaired_offsets: u64,
     /// The elections that wait, if it is the active controller.

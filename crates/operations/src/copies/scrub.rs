@@ -225,7 +225,9 @@ impl Started {
             } else {
                 REPAIR_STEP_TIME_MAX
             };
-            if suspects.is_empty() || changed.elapsed() > patience {
+            let mut reports = answers.values().filter_map(Answer::known);
+            let is_repairing = reports.any(|copies| copies.is_repairing);
+            if suspects.is_empty() && !is_repairing || changed.elapsed() > patience {
                 return Ok(());
             }
             progress(Progress::Repairing(

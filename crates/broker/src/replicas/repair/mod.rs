@@ -18,7 +18,10 @@ mod whole_copy;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicBool, AtomicU64,
+    Ordering::{Relaxed, SeqCst},
+};
 use std::time::Duration;
 
 use klamm_log::{DamageKind, DamagedRange, Hole, Inspected, Log, StorageError, TopicPartition};
@@ -49,6 +52,8 @@ pub(crate) struct Repairs {
     /// A log has become suspect, and only a look at all logs tells which.
     has_news: AtomicBool,
     woken: Notify,
+    /// Whether an attempt is running. A flaw disappears from its log before its repair is counted and reported.
+    is_repairing: AtomicBool,
     /// For each partition, the replicas whose answers its repair waits for.
     awaited: Mutex<BTreeMap<TopicIdPartition, Vec<i32>>>,
     overtaken: OvertakenFollowers,
@@ -84,6 +89,11 @@ impl Repairs {
     /// Returns the partitions that may have flaws.
     pub(crate) fn watched(&self) -> Vec<Arc<Partition>> {
         self.watched.lock().values().cloned().collect()
+    }
+
+    /// Returns whether the counters and events may still lack a repair that the logs already show.
+    pub(crate) fn is_repairing(&self) -> bool {
+        self.is_repairing.load(SeqCst)
     }
 
     /// Returns the replicas that a partition's repair waits for.
@@ -228,6 +238,7 @@ async fn run(replicas: Arc<Replicas>) {
         let mut suspects = repairs.watched();
         suspects.retain(|partition| repairs.needs_repair(partition));
         repairs.removed_segments.update(&suspects);
+        repairs.is_repairing.store(!suspects.is_empty(), SeqCst);
 
         let mut awaited = BTreeMap::new();
         let mut repaired = Vec::new();
@@ -260,6 +271,7 @@ async fn run(replicas: Arc<Replicas>) {
             let _ = copy.discard(&replicas).await;
         }
         *repairs.awaited.lock() = awaited;
+        repairs.is_repairing.store(false, SeqCst);
         repairs.unwatch_settled();
 
         // The controller keeps leaders away from a copy until it hears that the copy is whole.
