@@ -342,6 +342,10 @@ pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: usize = 30;
 /// The wait before it is written again.
 pub(crate) const DEAD_LETTER_RETRY_MS: u64 = 1000;
 
+/// How long a request waits for the sync of a sole in-sync replica, even if its own timeout is shorter. A single Kafka
+/// broker commits records at once, and clients rely on that.
+pub(crate) const SYNC_WAIT_MS: u64 = 1000;
+
 /// Bytes of records that are copied for dead letters at a time, and one record more.
 pub(crate) const DEAD_LETTER_COPY_BYTES_MAX: usize = 32 << 20;
 

@@ -43,7 +43,7 @@ use crate::environment::Help;
 use crate::handlers::fetch_pipeline;
 use crate::handlers::fetch_plan::{PartitionLookup, find_all, plan, reader, session_request};
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::limits::TIER_READS_PER_FETCH_MAX;
+use crate::limits::{SYNC_WAIT_MS, TIER_READS_PER_FETCH_MAX};
 use crate::memory_budget::Share;
 use crate::node::Distance;
 use crate::replicas::fetch_queue::Turn;
@@ -163,7 +163,9 @@ pub(super) fn serve(
     if fetched.is_cold {
         return Ok(Outcome::Later(Box::pin(fetch.answer_cold(fetched))));
     }
-    if fetch.is_complete(&fetched) {
+    if fetch.misses_syncing_records(&fetched) {
+        Ok(Outcome::Later(Box::pin(fetch.answer_after_syncs())))
+    } else if fetch.is_complete(&fetched) {
         Ok(Outcome::Respond(fetch.answer(fetched)?))
     } else if fetch.lacks_memory_to_wait() {
         let pause_ms = request.max_wait_ms.min(FRUGAL_PAUSE_MS_MAX);
@@ -263,6 +265,28 @@ impl Fetch {
         } else {
             fetch.wait(None).await
         }
+    }
+
+    /// Returns whether a consumer that does not wait would get nothing, although `acks=1` has acknowledged records that
+    /// a sole in-sync replica is still syncing.
+    fn misses_syncing_records(&self, fetched: &ReadResult) -> bool {
+        let mut partitions = self.found.iter().flatten();
+        matches!(self.reader, Reader::Consumer { .. })
+            && fetched.bytes == 0
+            && !fetched.is_urgent
+            && self.is_complete(fetched)
+            && partitions.any(|partition| partition.acks().syncing_end().is_some())
+    }
+
+    /// Waits for the running syncs of sole in-sync replicas, and reads again.
+    async fn answer_after_syncs(self) -> Result<Response, RequestError> {
+        let deadline = Instant::now() + Duration::from_millis(SYNC_WAIT_MS);
+        for partition in self.found.iter().flatten() {
+            if let Some(end) = partition.acks().syncing_end() {
+                partition.acks().synced(end, deadline).await;
+            }
+        }
+        self.wait(None).await
     }
 
     /// Has a helper thread read the partitions that `fetched` lacks. The result is that of a read which had waited.

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::environment::Help;
+use crate::limits::SYNC_WAIT_MS;
 use crate::replicas::partition::{Isolation, Partition, SyncingEnd};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, RequestError};
@@ -48,9 +49,6 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const CONSUMER: i32 = -1;
 /// The replica id of a tool that may ask any replica, not only the leader.
 const DEBUGGER: i32 = -2;
-
-/// How long a request waits for syncs. After that, it gets the offsets that are committed so far.
-const SYNC_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// How much of the log is visible: a consumer's isolation level, or `None` for the whole log.
 type View = Option<Isolation>;
@@ -198,7 +196,7 @@ async fn search(
     mut response: ListOffsetsResponse<'static>,
     timeout_ms: i32,
 ) -> Result<ListOffsetsResponse<'static>, RequestError> {
-    let sync_deadline = Instant::now() + SYNC_WAIT_MAX;
+    let sync_deadline = Instant::now() + Duration::from_millis(SYNC_WAIT_MS);
     let mut remote = Vec::new();
     for question in questions {
         // `handle` has passed such a question on only because it needs tiered storage.

@@ -32,7 +32,7 @@ use super::produce_partition::{Produce, note_refused_first_batch};
 use super::produce_refusal::Refusal;
 use crate::condition::hand_over::HandOver;
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::limits::FULL_DISK_ANSWER_MS;
+use crate::limits::{FULL_DISK_ANSWER_MS, SYNC_WAIT_MS};
 use crate::replicas::partition::{Acks, AppendInfo, Partition};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError};
@@ -349,9 +349,14 @@ pub(super) async fn finish(
     waits: Vec<CommitWait>,
     deadline: Instant,
 ) -> ProduceResponse<'static> {
+    // The request's timeout limits the wait for other replicas. Some clients send 0 to a single node.
+    let sync_deadline = deadline.max(Instant::now() + Duration::from_millis(SYNC_WAIT_MS));
+
     // All appends are replicated at the same time, so waiting for them in turn takes no longer than
     // the slowest.
     for wait in waits {
+        let is_syncing = sync_deadline > deadline && wait.partition.acks().syncing_end().is_some();
+        let deadline = if is_syncing { sync_deadline } else { deadline };
         if let Err(error_code) = wait.end(deadline).await {
             let answer = &mut response.responses[wait.place.topic_at].partition_responses
                 [wait.place.partition_at];

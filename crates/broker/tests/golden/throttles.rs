@@ -51,7 +51,7 @@ fn is_throttled(answer: &Value) -> bool {
 
 fn produce(bytes: usize) -> Value {
     let partition = json!({"Records": [{"Values": ["x".repeat(bytes)]}]});
-    json!({"Acks": -1, "TimeoutMs": 30_000, "TopicData": [{"Name": "t", "PartitionData": [partition]}]})
+    json!({"Acks": 1, "TopicData": [{"Name": "t", "PartitionData": [partition]}]})
 }
 
 #[test]

@@ -5,7 +5,7 @@ use klamm_harness::waiting::{equal, until};
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use klamm_protocol::messages::{ListOffsetsRequest, ProduceRequest};
+use klamm_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 
 use crate::cluster::coordinators::{commit, committed, coordinator};
 
@@ -80,6 +80,40 @@ fn the_end_offset_covers_records_whose_producer_has_not_waited_for_the_sync() {
         client.receive::<ProduceRequest<'_>>(9);
         let listed = client.receive::<ListOffsetsRequest<'_>>(7);
         assert_eq!(listed.topics[0].partitions[0].offset, end_offset);
+    }
+}
+
+#[test]
+fn a_fetch_without_a_wait_gets_records_whose_producer_has_not_waited_for_the_sync() {
+    let node = Node::on_disk(&SimulatedDisk::seeded(1), &["log.dirs=/a"]).started();
+    node.create_topic("t", &[]);
+    let batch = requests::batch(0, &[VALUE]);
+    let mut produce = requests::produce("t", 0, &batch);
+    produce.acks = 1;
+
+    let mut client = node.client();
+    for offset in 0..50 {
+        client.send(&produce, 9);
+        client.send(&requests::fetch("t", offset), 12);
+        client.receive::<ProduceRequest<'_>>(9);
+        let fetched = client.receive::<FetchRequest<'_>>(12);
+        let partition = &fetched.responses[0].partitions[0];
+        assert_eq!(partition.high_watermark, offset + 1);
+    }
+}
+
+#[test]
+fn a_produce_request_without_a_timeout_waits_for_the_sync() {
+    let node = Node::on_disk(&SimulatedDisk::seeded(1), &["log.dirs=/a"]).started();
+    node.create_topic("t", &[]);
+    let batch = requests::batch(0, &[VALUE]);
+    let mut produce = requests::produce("t", 0, &batch);
+    produce.timeout_ms = 0;
+
+    for _ in 0..50 {
+        let response = node.ask(&produce, 9);
+        let partition = &response.responses[0].partition_responses[0];
+        assert_eq!(partition.error_code, ErrorCode::NONE);
     }
 }
 
