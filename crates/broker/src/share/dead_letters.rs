@@ -23,7 +23,8 @@ use super::settings::{LetterContent, ShareSettings};
 use super::shared_partition::{Phase, SharedPartition};
 use crate::environment::{ExecutorStopped, Help, TaskThread};
 use crate::limits::{
-    DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_RETRY_MS, DEAD_LETTER_WARNING_INTERVAL_MS,
+    DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_COPY_BYTES_MAX, DEAD_LETTER_RETRY_MS,
+    DEAD_LETTER_WARNING_INTERVAL_MS,
 };
 
 /// Why records are not in the dead-letter topic.
@@ -49,6 +50,11 @@ enum BuryError {
         "the dead-letter record has {size} bytes, but the topic's max.message.bytes is {size_max}"
     )]
     TooLarge { size: usize, size_max: usize },
+    #[error(
+        "the record has more than {DEAD_LETTER_COPY_BYTES_MAX} bytes when decompressed, which is too large to copy, \
+         and klamm.share.dead.letters.lossless forbids a dead-letter record without its value"
+    )]
+    TooLargeToCopy,
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),
     #[error("the topic's leader returned {0}")]
@@ -63,6 +69,7 @@ impl BuryError {
         matches!(
             self,
             Self::TooLarge { .. }
+                | Self::TooLargeToCopy
                 | Self::Refused(
                     ErrorCode::MESSAGE_TOO_LARGE
                         | ErrorCode::RECORD_LIST_TOO_LARGE
@@ -298,8 +305,10 @@ impl SharedPartition {
         // The next letters are on top.
         let mut stack = vec![letters];
         while let Some(mut letters) = stack.pop() {
-            // Letters that are too large together before compression are halved without an attempt.
-            if letters.count() > 1 && letters.plain_size() > destination.size_max {
+            // Letters that are too large together before compression are halved without an attempt. A
+            // letter whose record was too large to copy must stand alone too.
+            let is_too_large = letters.plain_size() > destination.size_max || letters.is_stripped();
+            if letters.count() > 1 && is_too_large {
                 let later = letters.split_off();
                 stack.extend([later, letters]);
                 continue;
@@ -307,7 +316,12 @@ impl SharedPartition {
 
             let (mut letters, batch) = encode(shares, letters, destination.size_max).await?;
             let last_offset = letters.last_offset();
-            match self.send_letters(shares, destination, &batch).await {
+            let sent = if content == LetterContent::WholeRecord && letters.is_stripped() {
+                Err(BuryError::TooLargeToCopy)
+            } else {
+                self.send_letters(shares, destination, &batch).await
+            };
+            match sent {
                 // Only a single letter is ever stripped.
                 Ok(()) if letters.is_stripped() => self.counts.letters_stripped.add(1),
                 Ok(()) => self.counts.letters_written.add(letters.count() as u64),

@@ -5,25 +5,28 @@
 use klamm_records::{BatchBuilder, Compression, Header, NewRecord};
 use klamm_replica::share::{DeadLetter, DeadLetterCause};
 
-use super::originals::{Original, OriginalHeader, Originals, STRIPPED_HEADER};
+use super::originals::{Original, OriginalHeader, Originals};
 use super::settings::LetterContent;
 use super::shared_partition::SharedPartition;
 
 /// Marks the letter of a record that retention had deleted before it could be copied.
 const DELETED_HEADER: &str = "klamm-dlq-record-deleted";
+/// Marks a letter that lacks its record's value, which was too large.
+const STRIPPED_HEADER: &str = "klamm-dlq-value-refused";
 
 /// Letters for one batch, in the order of their records' offsets. There is at least one.
 pub(super) struct Letters {
     letters: Vec<Letter>,
     /// The codec of their records.
     compression: Compression,
-    is_stripped: bool,
 }
 
 struct Letter {
     record: Original,
     /// How many of the first headers are copied from the record.
     copied_header_count: usize,
+    /// Whether a part of the record is left out.
+    is_stripped: bool,
 }
 
 impl SharedPartition {
@@ -49,22 +52,27 @@ impl SharedPartition {
                 key: None,
                 value: None,
                 headers: Vec::new(),
+                is_abridged: false,
             });
             let copied_header_count = record.headers.len();
             record.headers.extend(self.origin(range, offset));
             if originals.are_deleted {
                 record.headers.push(header(DELETED_HEADER, "true"));
             }
-            letters.push(Letter {
+            let mut letter = Letter {
                 record,
                 copied_header_count,
-            });
+                is_stripped: false,
+            };
+            if letter.record.is_abridged {
+                letter.mark_stripped();
+            }
+            letters.push(letter);
         }
 
         (!letters.is_empty()).then_some(Letters {
             letters,
             compression: originals.compression,
-            is_stripped: false,
         })
     }
 
@@ -94,8 +102,9 @@ impl Letters {
         self.letters.last().map_or(-1, |last| last.record.offset)
     }
 
+    /// Returns whether any of them lacks a part of its record.
     pub(super) fn is_stripped(&self) -> bool {
-        self.is_stripped
+        self.letters.iter().any(|letter| letter.is_stripped)
     }
 
     /// Returns about the size of their batch without compression.
@@ -121,11 +130,8 @@ impl Letters {
         let mut has_changed = false;
         for letter in &mut self.letters {
             has_changed |= letter.strip();
-            if !self.is_stripped {
-                letter.record.headers.push(header(STRIPPED_HEADER, "true"));
-            }
+            letter.mark_stripped();
         }
-        self.is_stripped = true;
         has_changed
     }
 
@@ -157,6 +163,12 @@ impl Letters {
 }
 
 impl Letter {
+    fn mark_stripped(&mut self) {
+        if !std::mem::replace(&mut self.is_stripped, true) {
+            self.record.headers.push(header(STRIPPED_HEADER, "true"));
+        }
+    }
+
     /// Removes the value, or else the record's own headers, or else the key, which a compacted topic needs.
     /// Returns false if none of them is left.
     fn strip(&mut self) -> bool {

@@ -5,8 +5,11 @@
 //!
 //! A state is also missing while it is being initialized, and after it was deleted on purpose. No member is
 //! assigned the partition in either case, so only an assignment proves a loss.
+//!
+//! The reverse can happen too: the state survives, and the partition loses its last records. New records would then
+//! reuse offsets that count as finished.
 
-use klamm_coordinator::{ShareStateKey, ShareStateResult};
+use klamm_coordinator::{ShareStateBatch, ShareStateKey, ShareStateReply, ShareStateResult};
 use klamm_protocol::ErrorCode;
 
 use super::SharedPartitions;
@@ -22,7 +25,8 @@ pub(super) const NO_STATE: ErrorCode = ErrorCode::INVALID_REQUEST;
 const RESTORED_STATE_EPOCH: i32 = 0;
 
 impl SharedPartition {
-    /// Reads the state. One that is lost starts again at the log start offset.
+    /// Reads the state. One that is lost starts again at the log start offset, and one that reaches beyond the log
+    /// is moved back.
     pub(super) async fn read_or_restore(&self, shares: &SharedPartitions) -> ShareStateResult {
         let read = || {
             let request = ShareStateRequest::Read {
@@ -39,8 +43,44 @@ impl SharedPartition {
                 self.restore(shares, start_offset).await?;
                 read().await
             }
+            Ok(ShareStateReply::State {
+                state_epoch,
+                start_offset,
+                batches,
+            }) if end_offset(start_offset, &batches) > self.partition.log().log_end_offset() => {
+                self.rewind(shares, state_epoch, start_offset).await?;
+                read().await
+            }
             stored => stored,
         }
+    }
+
+    /// Replaces a state that covers offsets beyond the log end.
+    async fn rewind(
+        &self,
+        shares: &SharedPartitions,
+        state_epoch: i32,
+        stored_start_offset: i64,
+    ) -> Result<(), ErrorCode> {
+        let start_offset = stored_start_offset.min(self.partition.log().log_end_offset());
+        let request = ShareStateRequest::Initialize {
+            state_epoch,
+            start_offset,
+        };
+        shares
+            .coordinators()
+            .ask_share_coordinator(self.key(), request)
+            .await?;
+
+        let group_id = &self.key().group_id;
+        let text = format!(
+            "the state of share group {group_id} reaches beyond the end of {}, so the group continues at offset \
+             {start_offset}; finished records from there on are delivered again",
+            self.partition.name()
+        );
+        let event = Event::new(EventKind::Repair, group_id, &text);
+        shares.node().tell(event.warning_if(true));
+        Ok(())
     }
 
     /// Initializes a missing state at `start_offset`, below which no record may be unfinished.
@@ -93,4 +133,10 @@ impl SharedPartition {
         ));
         Ok(())
     }
+}
+
+/// Returns the offset after the last record that a state covers.
+fn end_offset(start_offset: i64, batches: &[ShareStateBatch]) -> i64 {
+    let last = batches.last();
+    last.map_or(start_offset, |batch| batch.last_offset.saturating_add(1))
 }

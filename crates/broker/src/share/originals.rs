@@ -25,8 +25,6 @@ use crate::tier::RemoteFetchParams;
 const READ_BYTES: usize = 1024 * 1024;
 /// More headers of one record are not copied. An empty one takes two bytes in the log, and dozens in a copy.
 const HEADERS_MAX: usize = 100_000;
-/// Marks a letter that lacks its record's value, which was too large.
-pub(super) const STRIPPED_HEADER: &str = "klamm-dlq-value-refused";
 
 /// A record of the source topic.
 pub(super) struct Original {
@@ -34,6 +32,8 @@ pub(super) struct Original {
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
     pub(super) headers: Vec<OriginalHeader>,
+    /// Whether the record inflates beyond [`DEAD_LETTER_COPY_BYTES_MAX`], and so was read without its value.
+    pub(super) is_abridged: bool,
 }
 
 pub(super) struct OriginalHeader {
@@ -202,13 +202,10 @@ fn copy_records(
     {
         let (Bounded::Whole(record) | Bounded::Abridged(record)) = bounded;
         if offsets.contains(&record.offset) {
-            let mut copy = Original::of(&record);
-            if matches!(bounded, Bounded::Abridged(_)) {
-                copy.headers.push(OriginalHeader {
-                    key: STRIPPED_HEADER.into(),
-                    value: Some("true".into()),
-                });
-            }
+            let copy = Original {
+                is_abridged: matches!(bounded, Bounded::Abridged(_)),
+                ..Original::of(&record)
+            };
             room = room.saturating_sub(copy.size());
             copies.push(copy);
         }
@@ -241,6 +238,7 @@ impl Original {
             key: copy(record.key),
             value: copy(record.value),
             headers: headers.collect(),
+            is_abridged: false,
         }
     }
 }
@@ -267,7 +265,7 @@ mod tests {
         let copies = copy_records(&batch, &(0..=1), usize::MAX, Default::default()).unwrap();
         assert_eq!(copies[0].key.as_deref(), Some(&b"job"[..]));
         assert_eq!(copies[0].value, None);
-        assert_eq!(copies[0].headers[0].key, STRIPPED_HEADER.as_bytes());
+        assert!(copies[0].is_abridged && !copies[1].is_abridged);
         assert_eq!(copies[1].value, Some(vec![0; 3]));
     }
 }

@@ -143,6 +143,25 @@ impl Queue {
         });
     }
 
+    /// Stores a state behind the group coordinator's back.
+    fn initialize_state(&self, state_epoch: i32, start_offset: i64) {
+        use initialize_share_group_state_request::{InitializeStateData, PartitionData};
+        let request = InitializeShareGroupStateRequest {
+            group_id: "g".into(),
+            topics: vec![InitializeStateData {
+                topic_id: self.topic_id,
+                partitions: vec![PartitionData {
+                    partition: 0,
+                    state_epoch,
+                    start_offset,
+                }],
+            }],
+        };
+        self.tell_share_coordinator(|client| {
+            client.ask(&request, 0).results[0].partitions[0].error_code
+        });
+    }
+
     /// Removes the state behind the group coordinator's back.
     fn lose_state(&self) {
         use delete_share_group_state_request::{DeleteStateData, PartitionData};
@@ -210,27 +229,28 @@ fn a_state_that_was_deleted_on_purpose_is_not_restored() {
 
 #[test]
 fn a_group_that_has_lost_its_own_records_keeps_its_stored_state() {
-    use initialize_share_group_state_request::{InitializeStateData, PartitionData};
-
     // The group would overwrite a state of the first epoch, and be fenced by one of the second.
     for state_epoch in [1, 50] {
         let mut queue = Queue::new(/* is_local */ true);
-        let request = InitializeShareGroupStateRequest {
-            group_id: "g".into(),
-            topics: vec![InitializeStateData {
-                topic_id: queue.topic_id,
-                partitions: vec![PartitionData {
-                    partition: 0,
-                    state_epoch,
-                    start_offset: 1,
-                }],
-            }],
-        };
-        queue.tell_share_coordinator(|client| {
-            client.ask(&request, 0).results[0].partitions[0].error_code
-        });
-
+        queue.initialize_state(state_epoch, /* start_offset */ 1);
         queue.join();
         assert_eq!(queue.next_offset(), 1);
     }
+}
+
+#[test]
+fn a_state_beyond_the_log_end_skips_no_new_record() {
+    let mut queue = Queue::new(/* is_local */ true);
+    queue.initialize_state(/* state_epoch */ 1, /* start_offset */ 1_000_000);
+    queue.join();
+
+    let offset = until("a new record is delivered", || {
+        let acquired = queue.fetch(None).map(|fetched| fetched.acquired_records);
+        queue.topic.produce_until_acknowledged(1, "new");
+        acquired?.first().map(|range| range.first_offset)
+    });
+    assert!(
+        (2..1_000_000).contains(&offset),
+        "offset {offset} is delivered"
+    );
 }

@@ -335,6 +335,42 @@ fn an_oversized_dead_letter_loses_its_value_and_then_its_headers() {
 }
 
 #[test]
+fn a_lossless_group_keeps_a_record_that_is_too_large_to_copy() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start_quick(data.path(), &[]);
+    let run = |line: &str| broker.out(&Vec::from_iter(line.split(' ')));
+    run("topic create dlq.t --config errors.deadletterqueue.group.enable=true");
+    run(
+        "config set --group workers share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.t \
+         errors.deadletterqueue.copy.record.enable=true klamm.share.dead.letters.lossless=true",
+    );
+    let produce = "produce t --compression zstd --property max.request.size=50000000 \
+                   --property buffer.memory=50000000";
+    let produce = Vec::from_iter(produce.split(' '));
+    broker.klamm_with_input(&produce, &vec![b'x'; 33 << 20]);
+
+    in_time(async {
+        let mut consumer = worker(&broker, &["t"]);
+        consumer.next().await.unwrap();
+        assert!(consumer.acknowledge(0, Acknowledgement::Reject));
+        consumer.commit().await.unwrap();
+        let describe = ["group", "describe", "workers"];
+        until_printed(&broker, &describe, "too large to copy").await;
+        let consume = [
+            "consume",
+            "dlq.t",
+            "--from-beginning",
+            "--until-end",
+            "--json",
+        ];
+        assert_eq!(broker.out(&consume), "");
+
+        run("config set --group workers klamm.share.dead.letters.lossless=false");
+        until_printed(&broker, &consume, "klamm-dlq-value-refused").await;
+    });
+}
+
+#[test]
 fn a_group_without_its_dead_letter_topic_setting_finishes_the_kept_records() {
     let data = tempfile::tempdir().unwrap();
     let broker = start_quick(data.path(), &[]);
