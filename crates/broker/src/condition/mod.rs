@@ -28,8 +28,9 @@ use self::hand_over::HandOver;
 pub(crate) enum DiskState {
     #[default]
     Well,
-    NearlyFull,
     Slow,
+    /// Worse than slow, because it rejects producers' writes.
+    NearlyFull,
     Full,
     Silent,
 }
