@@ -12,7 +12,7 @@ use super::list::find;
 use super::rules::{Resources, filters, operation};
 use crate::connection::Connection;
 use crate::terminal::arguments::principal;
-use crate::terminal::failure::{Failure, note};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
@@ -164,12 +164,11 @@ async fn has_topics_only(admin: &Admin) -> Result<bool, Failure> {
 
     for (_, described) in admin.describe_configs(&resources, false).await? {
         let Ok(entries) = described else {
-            note(&format!(
-                "assuming Klamm's default {}=true, which Apache Kafka lacks; reading this setting requires \
+            return Err(Failure::new(format!(
+                "the decision depends on the brokers' setting {}, which cannot be read; this requires \
                  DESCRIBE_CONFIGS on the cluster",
                 services::TOPICS_ONLY
-            ));
-            return Ok(true);
+            )));
         };
         let entry = entries
             .iter()
