@@ -1,4 +1,4 @@
-# Runs the parts of .ci/long that have waited longest, and keeps their verdicts as an artifact.
+# Runs the parts of scripts/long-checks that have waited longest, and keeps their verdicts as an artifact.
 # It also checks the dependencies for security advisories.
 name: long
 
@@ -23,7 +23,7 @@ jobs:
       - uses: ./.github/actions/prepare
         with:
           cache: advisories
-      - run: .ci/licences --advisories
+      - run: scripts/check-licences --advisories
 
   oldest:
     runs-on: ubuntu-24.04
@@ -49,7 +49,7 @@ jobs:
           key: verdicts-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: verdicts-
       # The step ends before the job does, so that the verdicts are kept after a part that hangs, too.
-      - run: STRIMZI_SOURCE=$RUNNER_TEMP/strimzi KLAMM_VERDICTS=/tmp/verdicts.md .ci/long --oldest 150
+      - run: STRIMZI_SOURCE=$RUNNER_TEMP/strimzi KLAMM_VERDICTS=/tmp/verdicts.md scripts/long-checks --oldest 150
         timeout-minutes: 335
       - if: always()
         uses: actions/cache/save@v4

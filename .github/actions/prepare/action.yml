@@ -1,5 +1,5 @@
 name: prepare
-description: Installs what the scripts of .ci need in Rust's image, and restores the dependencies of an earlier run.
+description: Installs what the checks need in Rust's image, and restores the dependencies of an earlier run.
 
 inputs:
   cache:
@@ -27,8 +27,8 @@ runs:
       with:
         go-version: '1.27'
         cache: false
-    # Keeps the downloaded and compiled dependencies, and none of Klamm's own crates. `.ci/long workspace/fresh-clone` proves that the
-    # build needs no cache.
+    # Keeps the downloaded and compiled dependencies, and none of Klamm's own crates.
+    # `scripts/long-checks workspace/fresh-clone` proves that the build needs no cache.
     - uses: Swatinem/rust-cache@v2
       with:
         shared-key: ${{ inputs.cache }}

@@ -8,7 +8,7 @@ struct Allowed {
 }
 
 const ALLOWED: &[Allowed] = &[
-    // Without `--full`. `.ci/long broker/conformance` runs these.
+    // Without `--full`. `scripts/long-checks broker/conformance` runs these.
     Allowed {
         reason: "it takes minutes; --full runs it",
         checks: &["franz-go/kgo-tests"],

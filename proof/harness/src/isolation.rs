@@ -1,6 +1,6 @@
 //! Keeps the developer's environment variables and disk from affecting a test.
 //!
-//! `.ci/isolation` runs the tests under the conditions that this module guards against.
+//! `scripts/test-isolation` runs the tests under the conditions that this module guards against.
 
 use std::env;
 use std::ffi::OsStr;

@@ -19,7 +19,7 @@ fn run(seed: u64) -> Outcome {
 const REPEATED: [u64; 8] = [10, 11, 12, 13, 14, 15, 16, 17];
 
 #[test]
-#[ignore = "takes minutes; `.ci/long workspace/ignored-tests` runs it"]
+#[ignore = "takes minutes; `scripts/long-checks workspace/ignored-tests` runs it"]
 fn a_seed_gives_the_same_trace_twice() {
     for seed in REPEATED {
         assert_eq!(run(seed), run(seed), "seed {seed}");
@@ -28,7 +28,7 @@ fn a_seed_gives_the_same_trace_twice() {
 
 /// Of clusters as well.
 #[test]
-#[ignore = "takes minutes; `.ci/long workspace/ignored-tests` runs it"]
+#[ignore = "takes minutes; `scripts/long-checks workspace/ignored-tests` runs it"]
 fn a_cluster_gives_the_same_trace_twice() {
     for shape in [Shape::Three, Shape::Five, Shape::Separate] {
         let run = || {
@@ -73,7 +73,7 @@ fn compare_with_another_process(seeds: &[u64]) {
 }
 
 #[test]
-#[ignore = "takes minutes; `.ci/long workspace/ignored-tests` runs it"]
+#[ignore = "takes minutes; `scripts/long-checks workspace/ignored-tests` runs it"]
 fn nothing_goes_wrong_in_a_few_seeds() {
     for seed in 0..8 {
         let outcome = run(seed);

@@ -6,8 +6,8 @@
 #   KAFKA_JARS     a folder with the jars of Kafka's broker, for one test of test_image.py
 KLAMM_ARTIFACTS=$(realpath "${1:?name the folder of the artifacts}")
 shift
-# shellcheck source=.ci/steps.sh
-source "$(dirname "$0")/../../../.ci/steps.sh"
+# shellcheck source=scripts/lib/steps.sh
+source "$(dirname "$0")/../../../scripts/lib/steps.sh"
 
 debian podman runc iproute2 mmdebstrap rpm systemd qemu-user binutils docker-registry
 system_python

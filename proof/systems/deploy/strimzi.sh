@@ -5,8 +5,8 @@
 artifacts=$(realpath "${1:?name the folder of the artifacts}")
 shift
 [[ -z ${STRIMZI_SOURCE:-} ]] || STRIMZI_SOURCE=$(realpath "$STRIMZI_SOURCE")
-# shellcheck source=.ci/steps.sh
-source "$(dirname "$0")/../../../.ci/steps.sh"
+# shellcheck source=scripts/lib/steps.sh
+source "$(dirname "$0")/../../../scripts/lib/steps.sh"
 
 # Strimzi's programs and scripts call these.
 debian curl net-tools openssl tini

@@ -44,7 +44,7 @@ const WITH_RIGHTS: &str = "super.users=User:ANONYMOUS";
 const WITHOUT_RIGHTS: &str = "super.users=User:other";
 
 #[test]
-#[ignore = "takes minutes; `.ci/long broker/request-limits` runs it"]
+#[ignore = "takes minutes; `scripts/long-checks broker/request-limits` runs it"]
 fn every_api_bears_its_arrays_and_strings_at_their_limits() {
     let elements =
         std::env::var("KLAMM_LIMITS_ELEMENTS").map_or(ELEMENTS, |text| text.parse().unwrap());

@@ -33,7 +33,7 @@ pub(crate) fn write_until_stuck(
 }
 
 #[test]
-#[ignore = "takes minutes; `.ci/long workspace/ignored-tests` runs it"]
+#[ignore = "takes minutes; `scripts/long-checks workspace/ignored-tests` runs it"]
 fn a_peer_that_never_reads_is_held_back_and_costs_little() {
     const PEERS: usize = 20;
     // The system's own buffers grow to megabytes, which an unoptimised broker takes seconds to fill with answers.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the program of each language with its Kafka module of Testcontainers, unless its sources are unchanged.
-# shellcheck source=.ci/steps.sh
-source "$(dirname "$0")/../../../../.ci/steps.sh"
+# shellcheck source=scripts/lib/steps.sh
+source "$(dirname "$0")/../../../../scripts/lib/steps.sh"
 
 debian iptables openssl
 debian_for javac:default-jdk-headless mvn:maven
