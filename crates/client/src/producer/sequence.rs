@@ -36,7 +36,8 @@ pub(crate) struct Sequences {
     identity: Option<ProducerIdentity>,
     next: i32,
     outstanding: VecDeque<i32>,
-    /// The first numbers of the latest batches, acknowledged or not.
+    /// The first numbers of the latest batches, acknowledged or not. The parts of a split batch count
+    /// singly, so a split can make this longer than [`REMEMBERED_BATCHES`].
     latest: VecDeque<i32>,
     broken: bool,
 }
@@ -51,7 +52,7 @@ impl Sequences {
 
         // The in-flight limit does not ensure this. If a batch is stored and its retries fail, later
         // batches succeed and free their slots.
-        if self.latest.len() == REMEMBERED_BATCHES {
+        while self.latest.len() >= REMEMBERED_BATCHES {
             if self.outstanding.contains(&self.latest[0]) {
                 return None;
             }
@@ -72,14 +73,12 @@ impl Sequences {
             first: klamm_records::increment_sequence(sequence.first, count),
             ..sequence
         };
-        let at = self
-            .outstanding
-            .iter()
-            .position(|first| *first == sequence.first);
-        if let Some(at) = at
-            && self.identity == Some(sequence.identity)
-        {
-            self.outstanding.insert(at + 1, second.first);
+        if self.identity == Some(sequence.identity) {
+            for batches in [&mut self.outstanding, &mut self.latest] {
+                if let Some(at) = batches.iter().position(|first| *first == sequence.first) {
+                    batches.insert(at + 1, second.first);
+                }
+            }
         }
         [sequence, second]
     }
@@ -188,6 +187,30 @@ mod tests {
             !sequences.is_broken(),
             "a batch of an older epoch leaves no hole in this one"
         );
+    }
+
+    #[test]
+    fn no_part_of_a_split_batch_leaves_the_batches_that_the_broker_remembers() {
+        for numbered_before_split in 0..REMEMBERED_BATCHES {
+            let mut sequences = Sequences::default();
+            let too_large = sequences.assign(PRODUCER, 2).expect("numbered");
+            for _ in 0..numbered_before_split {
+                sequences.assign(PRODUCER, 1).expect("numbered");
+            }
+            let [first_part, second_part] = sequences.split(too_large, 1);
+            sequences.acknowledged(first_part);
+
+            let numbered_after_split = (0..2 * REMEMBERED_BATCHES)
+                .filter_map(|_| sequences.assign(PRODUCER, 1))
+                .count();
+            assert_eq!(
+                numbered_before_split + numbered_after_split,
+                REMEMBERED_BATCHES - 1
+            );
+
+            sequences.acknowledged(second_part);
+            assert!(sequences.assign(PRODUCER, 1).is_some());
+        }
     }
 
     #[test]
