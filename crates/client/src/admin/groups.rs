@@ -72,8 +72,8 @@ pub struct GroupMember {
 erased!(
     /// Groups and their offsets.
     impl Admin {
-        /// Returns all groups of all brokers, sorted by id. If states (`Stable`, `Empty`, …) or
-        /// kinds (`Classic`, `Consumer`, …) are given, only groups of those.
+        /// Returns all groups of all brokers, each once, sorted by id. If states (`Stable`,
+        /// `Empty`, …) or kinds (`Classic`, `Consumer`, …) are given, only groups of those.
         pub async fn list_groups(
             &self,
             states: &[&str],
@@ -120,8 +120,7 @@ erased!(
                 }));
             }
 
-            groups.sort_by(|left, right| left.id.cmp(&right.id));
-            Ok(groups)
+            Ok(super::latest_of_each(groups, |group| &group.id))
         }
 
         /// Returns the broker that coordinates a group, or will when it has members.

@@ -186,3 +186,14 @@ fn first_error(mut codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
         .find(|code| code.is_error())
         .unwrap_or(ErrorCode::NONE)
 }
+
+/// Sorts the listings of several brokers by id, and keeps the last one of each id. Brokers are asked
+/// in turn, so an id is listed twice if its coordinator moves meanwhile. The later listing is then
+/// that of the new coordinator.
+fn latest_of_each<T>(mut listings: Vec<T>, id: impl Fn(&T) -> &String) -> Vec<T> {
+    // The sort is stable, and `dedup_by` keeps the first of equal items.
+    listings.reverse();
+    listings.sort_by(|left, right| id(left).cmp(id(right)));
+    listings.dedup_by(|left, right| id(left) == id(right));
+    listings
+}

@@ -85,7 +85,7 @@ pub struct OpenTransaction {
 erased!(
     /// Transactions of all producers.
     impl Admin {
-        /// Returns the transactional ids that all brokers coordinate, sorted by name.
+        /// Returns the transactional ids that all brokers coordinate, each once, sorted by name.
         pub async fn list_transactions(
             &self,
             filter: &TransactionFilter,
@@ -113,8 +113,9 @@ erased!(
             {
                 listed.extend(self.list_at(node.broker.id, &request).await?);
             }
-            listed.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
-            Ok(listed)
+            Ok(super::latest_of_each(listed, |listing| {
+                &listing.transactional_id
+            }))
         }
 
         /// Describes a transactional id.
@@ -374,6 +375,8 @@ impl Admin {
         let cluster = &self.cluster;
         cluster
             .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
+                // Called for its refresh: a broker that has just registered may be missing from the cached metadata.
+                cluster.has_broker(node).await?;
                 let connection = cluster.broker(node).await.map_err(RequestError::from)?;
                 if connection.version_of(ApiKey::ListTransactions)? < needed {
                     let broker = connection.broker().clone();

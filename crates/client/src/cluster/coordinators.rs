@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     /// Returns whether the latest metadata names a broker, after a refresh if it does not.
-    async fn has_broker(&self, node: i32) -> Result<bool, RequestError> {
+    pub(crate) async fn has_broker(&self, node: i32) -> Result<bool, RequestError> {
         Ok(self.metadata().brokers.contains_key(&node)
             || self
                 .refresh(Topics::None, /* allow_auto_topic_creation */ false)

@@ -7,6 +7,7 @@ mod deposed;
 mod fake_broker;
 mod flaky;
 mod grouping;
+mod listing;
 mod old_brokers;
 mod producing;
 mod racks;
