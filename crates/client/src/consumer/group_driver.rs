@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use klamm_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -80,6 +81,8 @@ pub(super) struct GroupDriver {
     is_committed_before_revocation: bool,
     /// How often partitions were lost. A commit that is retried gives up when this has changed.
     losses: u64,
+    /// How often the coordinator has closed the connection during a request since its last response.
+    dropped_requests: u32,
     auto_commit_at_ms: i64,
     recommit_at_ms: i64,
     /// If this member is the leader: the topics of all members, with the partition counts that the
@@ -111,6 +114,7 @@ impl GroupDriver {
             is_committing: false,
             is_committed_before_revocation: false,
             losses: 0,
+            dropped_requests: 0,
             auto_commit_at_ms: now_ms() + config.auto_commit_interval_ms,
             recommit_at_ms: now_ms() + RECOMMIT_INTERVAL_MS,
             counts: BTreeMap::new(),
@@ -198,7 +202,11 @@ impl GroupDriver {
         let group = self.group.clone();
         match action {
             Action::FindCoordinator => {
+                let delay = self.lookup_delay(&shared);
                 events.spawn(async move {
+                    if !delay.is_zero() {
+                        tokio::time::sleep(delay).await;
+                    }
                     let found = shared
                         .cluster
                         .coordinator_id(CoordinatorType::Group, &group)
@@ -252,6 +260,32 @@ impl GroupDriver {
                     .notices
                     .push_back(Err(ConsumeError::Group { group, code }));
                 shared.ready.notify_waiters();
+            }
+        }
+    }
+
+    /// Returns how long a coordinator look-up waits beyond the membership's `retry.backoff.ms`.
+    ///
+    /// The reconnect backoff covers a coordinator that is unreachable. It starts over with each
+    /// connection, so it does not slow down the retries to one that accepts connections and drops requests.
+    fn lookup_delay(&self, shared: &ConsumerShared) -> Duration {
+        let backoff = shared.cluster.retry_backoff();
+        let pause = backoff.pause_after(self.dropped_requests.saturating_sub(1));
+        pause.saturating_sub(backoff.pause_after(0))
+    }
+
+    fn count_dropped_requests(&mut self, event: &GroupEvent) {
+        match event {
+            GroupEvent::Joined(Ok(_))
+            | GroupEvent::Synced(Ok(_))
+            | GroupEvent::Heartbeat(Ok(_))
+            | GroupEvent::Beaten(Ok(_)) => self.dropped_requests = 0,
+            // Any broker responds to a look-up, so its result says nothing about the coordinator.
+            GroupEvent::CoordinatorFound(_) => {}
+            _ => {
+                if let Some(RequestError::Disconnected { .. }) = event.failure() {
+                    self.dropped_requests = self.dropped_requests.saturating_add(1);
+                }
             }
         }
     }
@@ -399,6 +433,7 @@ impl GroupDriver {
 
     /// Passes the result of a request to the membership.
     pub(super) fn handle(&mut self, event: GroupEvent, now: i64) {
+        self.count_dropped_requests(&event);
         match event {
             GroupEvent::CoordinatorFound(found) => {
                 self.membership.coordinator_found(found.is_ok(), now);
@@ -578,8 +613,7 @@ async fn send_join(
 
     let version = connection.version_of(ApiKey::JoinGroup)?;
     // The coordinator answers when all members have joined, at the latest after the rebalance timeout.
-    let patience =
-        connection.timeout() + std::time::Duration::from_millis(rebalance_timeout_ms as u64);
+    let patience = connection.timeout() + Duration::from_millis(rebalance_timeout_ms as u64);
     let response = connection
         .enqueue(&request, version, patience)
         .await?

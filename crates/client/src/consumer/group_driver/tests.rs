@@ -239,3 +239,27 @@ async fn a_revocation_that_is_taken_after_its_timeout_does_not_stop_deliveries()
         Revocation::None
     );
 }
+
+#[tokio::test]
+async fn lookups_back_off_until_a_coordinator_that_drops_requests_responds() {
+    let mut member = Member::new();
+    let delay_ms = |member: &Member| {
+        let delay = member.driver.lookup_delay(&member.consumer.shared);
+        delay.as_millis()
+    };
+
+    let mut delays_ms = Vec::new();
+    for _ in 0..6 {
+        member.handle(GroupEvent::Joined(Err(RequestError::Disconnected {
+            broker: member.consumer.shared.cluster.bootstrap_name(),
+            api: ApiKey::JoinGroup,
+        })));
+        delays_ms.push(delay_ms(&member));
+        member.handle(GroupEvent::CoordinatorFound(Ok(1)));
+    }
+    // The membership's own 100 ms complete them to `retry.backoff.max.ms`.
+    assert_eq!(delays_ms, [0, 100, 300, 700, 900, 900]);
+
+    member.handle(GroupEvent::Heartbeat(Ok(ErrorCode::NOT_COORDINATOR)));
+    assert_eq!(delay_ms(&member), 0);
+}
