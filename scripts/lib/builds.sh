@@ -22,11 +22,13 @@ build_optimised() { [[ -n ${KLAMM_BINARY:-} ]] || build_release; }
 is_static() { [[ $(readelf --program-headers "$1") != *INTERP* ]]; }
 
 # For the parts that shift Klamm's clock. faketime preloads a library, so it silently has no effect on a static binary.
+# Such a part then checks a build of the sources. Each part has a shell of its own, so the others keep KLAMM_BINARY.
 fake_clock_needs() {
   debian binutils faketime
   if [[ -n ${KLAMM_BINARY:-} ]] && is_static "$KLAMM_BINARY"; then
-    echo 'this part cannot shift the clock of a static binary; unset KLAMM_BINARY, or use a dynamically linked one' >&2
-    return 1
+    echo 'this part cannot shift the clock of a static binary, so it checks a build of the sources'
+    unset KLAMM_BINARY
+    klamm=$debug/klamm optimised=$release/klamm
   fi
 }
 

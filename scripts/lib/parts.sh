@@ -3,8 +3,8 @@
 # A part is a function PRODUCT/NAME. The table is $KLAMM_VERDICTS, or verdicts.md in the build folder.
 verdicts=${KLAMM_VERDICTS:-${CARGO_TARGET_DIR:?}/verdicts.md}
 
-# The variables that shorten a part.
-length_variables=(CHURN_SECONDS FIRE_SECONDS FUZZ_SECONDS LONG_LIFE_MINUTES SEEDS_PERCENT)
+# The variables that shorten a part, or give it files that may come from another commit.
+overrides=(CHURN_SECONDS FIRE_SECONDS FUZZ_SECONDS LONG_LIFE_MINUTES SEEDS_PERCENT KLAMM_ARTIFACTS KLAMM_STREAMS_EXAMPLES)
 
 # source_commit COMMIT: prints its abbreviated id.
 source_commit() { git rev-parse --verify --short=8 "$1^{commit}"; }
@@ -20,14 +20,14 @@ tested_sources() {
 }
 
 tested_version() {
-  local length lengths=''
-  # A shortened run must not look like a complete one.
-  for length in "${length_variables[@]}"; do
-    [[ -z ${!length:-} ]] || lengths+=", $length=${!length}"
+  local variable overridden=''
+  # Such a run must not look like a complete one, which a resumed release would accept.
+  for variable in "${overrides[@]}"; do
+    [[ -z ${!variable:-} ]] || overridden+=", $variable=${!variable}"
   done
 
   # Some parts check the binary and others the sources, so both are reported.
-  echo "$(tested_sources)${KLAMM_BINARY:+ with $("$KLAMM_BINARY" --version)}$lengths"
+  echo "$(tested_sources)${KLAMM_BINARY:+ with $("$KLAMM_BINARY" --version)}$overridden"
 }
 
 # store_verdict PART VERDICT SECONDS
@@ -69,7 +69,7 @@ stop_part() {
 require_one_commit() {
   local variable reported pattern='\(([0-9a-f]{7,40})\)'
   is_clean || refuse 'the work tree has uncommitted changes; a release verdict is for one commit'
-  for variable in "${length_variables[@]}" KLAMM_ARTIFACTS KLAMM_STREAMS_EXAMPLES; do
+  for variable in "${overrides[@]}"; do
     [[ -z ${!variable:-} ]] || refuse "unset $variable; a release is checked at full length, with its own builds"
   done
 
@@ -79,11 +79,16 @@ require_one_commit() {
     refuse "$KLAMM_BINARY is $reported; build it from $(source_commit HEAD)"
 }
 
-# run_release PART..: passes only if all of them pass now, and none has ever failed on this commit.
+# run_release RESUMES PART..: passes only if all parts pass, and none has ever failed on this commit.
+# If RESUMES is true, a part's earlier pass on the same version counts.
 run_release() {
-  local began=$SECONDS verdict=passed part failed
+  local resumes=$1 began=$SECONDS verdict=passed part failed
+  shift
   scripts/verdict-table "$verdicts" store release unfinished "$version" ''
   for part; do
+    if $resumes && [[ -n $(scripts/verdict-table "$verdicts" passed "$version" "$part") ]]; then
+      continue
+    fi
     run_part "$part"
     [[ $(tested_version) == "$version" ]] || refuse "the sources or the binary changed during $part; there is no verdict"
   done
@@ -114,13 +119,14 @@ run_oldest() {
 refuse() { echo "$1" >&2 && exit 2; }
 
 # run_parts ARGUMENT..: acts on the command line of scripts/long-checks.
-# The array `release_parts` has the parts of `release`.
+# The array `first_parts` has the parts with which a release begins.
 run_parts() {
-  local minutes='' lists=false is_release=false parts chosen=() matches part
+  local minutes='' lists=false is_release=false resumes=false parts chosen=() matches part
   mapfile -t parts < <(compgen -A function | grep / | LC_ALL=C sort)
   while (($#)); do
     case $1 in
       release) is_release=true ;;
+      --resume) resumes=true ;;
       --list) lists=true ;;
       --oldest)
         [[ ${2:-} =~ ^[0-9]+$ ]] || refuse '--oldest needs a number of minutes'
@@ -140,7 +146,12 @@ run_parts() {
   done
   if $is_release; then
     ((${#chosen[@]} == 0)) || refuse 'release chooses the parts itself'
-    chosen=("${release_parts[@]:?}")
+    chosen=("${first_parts[@]:?}")
+    for part in "${parts[@]}"; do
+      [[ " ${first_parts[*]} " == *" $part "* ]] || chosen+=("$part")
+    done
+  elif $resumes; then
+    refuse '--resume applies only to release'
   fi
   [[ -z $minutes || ${#chosen[@]} == 0 ]] || refuse '--oldest chooses the parts itself'
 
@@ -162,7 +173,7 @@ run_parts() {
   scripts/verdict-table "$verdicts" keep release "${parts[@]}"
 
   if $is_release; then
-    run_release "${chosen[@]}"
+    run_release $resumes "${chosen[@]}"
   elif [[ -n $minutes ]]; then
     run_oldest "$minutes"
   else

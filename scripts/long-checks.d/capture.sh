@@ -11,13 +11,6 @@ capture/debezium() {
   KLAMM=$klamm step python3 -m capture.take_over postgres mysql mariadb
 }
 
-# MySQL and MongoDB are captured, and a copy of PostgreSQL is made, verified and repaired.
-capture/copy-and-verify() {
-  capture_needs
-  build_klamm
-  KLAMM=$klamm step python3 -m harness short.test_capture short.test_copy short.test_verify
-}
-
 # Change capture through kills, migrations, fail-overs and restores.
 capture/failures() {
   local source

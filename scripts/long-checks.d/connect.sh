@@ -11,13 +11,6 @@ connect/takeovers() {
   step python3 -m takeovers.hand_over "$jars" exactly-once
 }
 
-# The SQL source and sink against PostgreSQL and MariaDB.
-connect/databases() {
-  capture_needs
-  build_klamm
-  KLAMM=$klamm step python3 -m harness connectors.test_databases
-}
-
 # The connectors against PostgreSQL, MariaDB, Redis, S3 and OpenSearch, and the examples that use them.
 connect/all-connectors() {
   capture_needs

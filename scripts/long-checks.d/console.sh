@@ -3,18 +3,6 @@
 # shellcheck source=scripts/lib/builds.sh
 source scripts/lib/builds.sh
 
-# Every page in Chromium, and single sign-on at a real OpenID provider.
-console/pages-and-login() {
-  debian chromium curl procps
-  conda_for npm:nodejs
-  system_python
-  build_klamm
-  build_debug --example word_count
-  export KLAMM=$klamm KLAMM_STREAMS_EXAMPLES=$debug/examples
-  step python3 -m console.run
-  step python3 -m harness short.test_login
-}
-
 # The console's login at a real OpenID provider, its pages of copies and moves, all pages with every guard on, and a
 # large cluster.
 console/security-and-scale() {

@@ -3,16 +3,6 @@
 # shellcheck source=scripts/lib/builds.sh
 source scripts/lib/builds.sh
 
-# A backup in MinIO is restored, Apache Kafka is migrated, and a broker is drained under load.
-operations/restore-migrate-drain() {
-  debian curl procps
-  debian_for mvn:maven
-  conda_for minio:minio-server
-  system_python
-  build_klamm
-  KLAMM=$klamm step python3 -m harness short.test_clusters
-}
-
 # Restores of whole clusters and single topics after kills and failures of the store, and their speed and memory.
 operations/backup() {
   fake_clock_needs

@@ -75,9 +75,3 @@ packaging/crates() {
   done
   step cargo package --locked --no-verify "${selection[@]}"
 }
-
-# Reports the size of the ordinary release build, so it ignores KLAMM_BINARY.
-packaging/size() {
-  build_release
-  step scripts/binary-size "$release/klamm"
-}

@@ -3,16 +3,6 @@
 # shellcheck source=scripts/lib/builds.sh
 source scripts/lib/builds.sh
 
-# A job queue, and back-off with the share consumers of librdkafka, Java and franz-go.
-queues/share-consumers() {
-  debian procps
-  debian_for javac:default-jdk-headless mvn:maven
-  conda_for go:go
-  system_python
-  build_klamm
-  KLAMM=$klamm step python3 -m harness short.test_queue queues.test_backoff.Shares.test_{librdkafka,java,franz_go}
-}
-
 # The scheduler through kills, wrong clocks, restores and mirrors, and back-off with other people's share consumers.
 queues/failures() {
   fake_clock_needs

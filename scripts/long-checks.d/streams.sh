@@ -13,15 +13,6 @@ streams/differential() {
   KLAMM=$klamm step python3 -m differential.run "$debug/examples/differential" --seeds 0..500
 }
 
-# Nexmark's queries on a small backlog must give the results of DuckDB's SQL.
-streams/duckdb() {
-  debian procps
-  system_python
-  build_klamm
-  build_debug --example nexmark
-  KLAMM=$klamm step python3 -m nexmark.run "$debug/examples/nexmark" --smoke --no-java --modes backlog
-}
-
 # Nexmark's queries with klamm-streams, judged by DuckDB, and their speed beside Java's Kafka Streams.
 streams/nexmark() {
   debian procps

@@ -13,14 +13,6 @@ table_needs() {
   export KLAMM=$optimised
 }
 
-# pyiceberg reads a table of records from Confluent's Avro serializer.
-tables/pyiceberg() {
-  debian procps
-  system_python
-  build_klamm
-  KLAMM=$klamm step python3 -m harness short.test_table
-}
-
 # Iceberg tables as pyiceberg, DuckDB and Spark read them, and PostgreSQL captured into one through kills.
 tables/readers-and-failures() {
   fake_clock_needs

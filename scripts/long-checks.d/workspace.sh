@@ -42,9 +42,6 @@ workspace/fuzz() {
 # Plain `cargo test` with a profile, a proxy, few file descriptors and a nearly full disk. Needs root.
 workspace/isolation() { step scripts/test-isolation; }
 
-# The line coverage of each crate.
-workspace/coverage() { step scripts/coverage; }
-
 # Type-checks the binary without the optional connectors, and with each of them alone.
 workspace/features() {
   local feature

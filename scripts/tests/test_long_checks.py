@@ -13,10 +13,10 @@ LONG = """
 set -euo pipefail
 source scripts/lib/parts.sh
 a/good() { echo ran good; ${ALSO:-}; }
-b/bad() { false; echo ran on after a failure; }
+b/bad() { ${BAD:-false}; echo ran on after a failure; }
 b/other() { [[ -z ${SIGNAL:-} ]] || kill "-$SIGNAL" $$; [[ ${SIGNAL:-KILL} == KILL ]] || { idle; echo ran on; }; }
 idle() { for _ in {1..60}; do sleep 1; done; }
-release_parts=(a/good b/other)
+first_parts=(b/other)
 run_parts "$@"
 """
 
@@ -127,7 +127,7 @@ class Parts(Repository):
         self.assertEqual(self.table()["b/other"], ("unfinished", self.version))
 
     def test_wrong_arguments_run_nothing(self):
-        wrong_parts = [("a/good", "a/god"), ("a/good b/bad",), ("*",), ("release", "a")]
+        wrong_parts = [("a/good", "a/god"), ("a/good b/bad",), ("*",), ("release", "a"), ("--resume",)]
         wrong_times = [("--oldest",), ("--oldest", "x"), ("--oldest", "1", "a"), ("--oldest", "1", "release")]
         for arguments in wrong_parts + wrong_times:
             done = self.long(*arguments)
@@ -135,6 +135,10 @@ class Parts(Repository):
 
 
 class Release(Repository):
+    def setUp(self):
+        super().setUp()
+        self.variables["BAD"] = "true"
+
     def binary(self, version):
         path = self.root / "tmp/klamm"
         path.write_text(f"#!/bin/sh\necho 'klamm {version}'\n")
@@ -150,9 +154,24 @@ class Release(Repository):
         self.assertEqual((done.returncode, done.stdout), (2, ""))
         self.assertIn(reason, done.stderr)
 
-    def test_its_parts_give_one_verdict_for_the_commit(self):
-        self.assertEqual(self.started("release"), ["a/good", "b/other"])
+    def test_all_parts_give_one_verdict_for_the_commit(self):
+        self.assertEqual(self.started("release"), ["b/other", "a/good", "b/bad"])
         self.assertEqual(self.rows()["release"][:2], ["passed", self.version])
+
+    def test_resuming_skips_only_complete_passes_of_the_same_version(self):
+        self.long("a/good")
+        self.long("b/bad", KLAMM_ARTIFACTS="dist")
+        self.long("b/other", SIGNAL="TERM")
+        self.assertEqual(self.started("release", "--resume"), ["b/other", "b/bad"])
+        self.assertEqual(self.rows()["release"][:2], ["passed", self.version])
+
+        self.assertEqual(len(self.started("release", "--resume", KLAMM_BINARY=self.binary(self.version))), 3)
+        self.commit_a_change()
+        self.assertEqual(len(self.started("release", "--resume")), 3)
+
+    def test_resuming_keeps_a_failure(self):
+        self.assertEqual(self.release(ALSO="false"), (1, "FAILED"))
+        self.assertEqual(self.release("--resume"), (1, "FAILED"))
 
     def test_changed_sources_and_other_builds_are_rejected(self):
         self.assert_rejected("unset FIRE_SECONDS", FIRE_SECONDS="1")
@@ -191,13 +210,9 @@ class RealParts(unittest.TestCase):
     def listed(self, *arguments):
         return set(subprocess.check_output([SCRIPTS / "long-checks", "--list", *arguments], text=True).split())
 
-    def test_a_release_checks_each_product(self):
-        self.assertLessEqual(self.listed("release"), self.listed())
-        products = {file.stem for file in (SCRIPTS / "long-checks.d").iterdir()} - {"workspace"}
-        self.assertEqual({part.split("/")[0] for part in self.listed("release")}, products)
+    def test_a_release_runs_each_part(self):
+        self.assertEqual(self.listed("release"), self.listed())
 
-    def test_the_manual_lists_each_part_and_marks_those_of_a_release(self):
+    def test_the_manual_lists_each_part(self):
         page = (SCRIPTS.parent / "docs/internals/testing.md").read_text()
-        marks = dict(re.findall(r"^\| `([a-z]+/[a-z-]+)` \| (yes)? ?\|", page, re.MULTILINE))
-        self.assertEqual(set(marks), self.listed())
-        self.assertEqual({part for part, mark in marks.items() if mark}, self.listed("release"))
+        self.assertEqual(set(re.findall(r"^\| `([a-z]+/[a-z-]+)` \|", page, re.MULTILINE)), self.listed())
