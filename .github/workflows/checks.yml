@@ -25,13 +25,13 @@ jobs:
       options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with:
           cache: ${{ matrix.job }}
       - run: .ci/run ${{ matrix.job }}
       - if: failure() && matrix.job == 'tests'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: conformance-transcripts
           path: target/conformance

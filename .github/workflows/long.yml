@@ -19,7 +19,7 @@ jobs:
     container: rust:1.100-bookworm
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/prepare
         with:
           cache: advisories
@@ -34,7 +34,7 @@ jobs:
     timeout-minutes: 360
     steps:
       # The upgrades build an earlier release from the history.
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - uses: ./.github/actions/prepare
@@ -43,7 +43,7 @@ jobs:
       - name: Fetch Strimzi, whose operators one part builds
         run: git clone --quiet --filter=blob:none https://github.com/strimzi/strimzi-kafka-operator "$RUNNER_TEMP/strimzi"
       # A cache cannot be overwritten, so each run saves a new one, and restores the latest.
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v6
         with:
           path: /tmp/verdicts.md
           key: verdicts-${{ github.run_id }}-${{ github.run_attempt }}
@@ -52,12 +52,12 @@ jobs:
       - run: STRIMZI_SOURCE=$RUNNER_TEMP/strimzi KLAMM_VERDICTS=/tmp/verdicts.md scripts/long-checks --oldest 150
         timeout-minutes: 335
       - if: always()
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v6
         with:
           path: /tmp/verdicts.md
           key: verdicts-${{ github.run_id }}-${{ github.run_attempt }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: verdicts
           path: /tmp/verdicts.md

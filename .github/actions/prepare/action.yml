@@ -14,7 +14,7 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update && apt-get install -y --no-install-recommends zstd
         rustup component add clippy rustfmt
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
     # Debian's own versions of these are too old.
@@ -23,7 +23,7 @@ runs:
         micromamba create -q -y -p /opt/languages -c conda-forge \
           "python=$(cat .python-version)" openjdk=25 maven nodejs=26
         echo /opt/languages/bin >>"$GITHUB_PATH"
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with:
         go-version: '1.27'
         cache: false
@@ -35,7 +35,7 @@ runs:
         save-if: ${{ github.ref == 'refs/heads/main' }}
     # Apache Kafka, the databases and the foreign clients. The files in the key name their versions.
     - if: inputs.cache == 'tests' || inputs.cache == 'long'
-      uses: actions/cache@v4
+      uses: actions/cache@v6
       with:
         path: ~/.cache/klamm-peers
         key: peers-${{ inputs.cache }}-${{ hashFiles('proof/peers/**', 'proof/systems/harness/**') }}
