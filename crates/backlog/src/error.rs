@@ -24,7 +24,6 @@ pub enum Error {
     NoSuchBroker(i32),
     /// A broker has no log directory of this name.
     #[error("broker {broker} has no log directory {path}; it has {}", .known.join(", "))]
-    #[non_exhaustive]
     NoSuchDirectory {
         /// The broker's id.
         broker: i32,
@@ -47,7 +46,6 @@ pub enum Error {
     /// The caller stopped waiting for a move. Its throttle is off.
     #[error("stopped before the reassignment finished: moves that have started will \
         continue{}", if *.was_throttled { ", without the throttle" } else { "" })]
-    #[non_exhaustive]
     Stopped {
         /// Whether the move had a throttle.
         was_throttled: bool,
@@ -59,7 +57,6 @@ pub enum Error {
     /// A broker has stopped copying replicas to another log directory.
     #[error("{count} replica{} of broker {broker} did not move to the new log directory; see the broker's log",
         if *.count == 1 { "" } else { "s" })]
-    #[non_exhaustive]
     NotMoved {
         /// The broker's id.
         broker: i32,
@@ -83,40 +80,12 @@ pub enum Error {
     BalanceStalled(usize),
     /// A transactional id has no open transaction.
     #[error("{transactional_id} has no transaction to abort: its state is {state}")]
-    #[non_exhaustive]
     NoTransaction {
         /// The transactional id.
         transactional_id: String,
         /// The state that its coordinator names.
         state: String,
     },
-}
-
-// `klamm-operations` needs constructors, because only this crate can build a non-exhaustive variant.
-#[doc(hidden)]
-impl Error {
-    pub fn no_such_directory(broker: i32, path: String, known: Vec<String>) -> Self {
-        Self::NoSuchDirectory {
-            broker,
-            path,
-            known,
-        }
-    }
-
-    pub fn stopped(was_throttled: bool) -> Self {
-        Self::Stopped { was_throttled }
-    }
-
-    pub fn not_moved(broker: i32, count: usize) -> Self {
-        Self::NotMoved { broker, count }
-    }
-
-    pub fn no_transaction(transactional_id: String, state: String) -> Self {
-        Self::NoTransaction {
-            transactional_id,
-            state,
-        }
-    }
 }
 
 impl From<RequestError> for Error {
@@ -155,8 +124,8 @@ pub struct TooFewBrokers {
     brokers: usize,
 }
 
-#[doc(hidden)]
 impl TooFewBrokers {
+    /// Creates the error for a partition with `replicas` replicas and only `brokers` brokers for them.
     pub fn new(partition: TopicPartition, replicas: usize, brokers: usize) -> Self {
         Self {
             partition,

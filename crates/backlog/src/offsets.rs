@@ -41,7 +41,6 @@ pub fn look_up<'a>(
 }
 
 /// Looks up offsets that are only shown, so a partition that is refused is left out.
-#[doc(hidden)]
 #[inline(never)]
 pub fn known(
     admin: &Admin,

@@ -68,8 +68,8 @@ impl From<RequestError> for Error {
     }
 }
 
-impl From<klamm_operations::Error> for Error {
-    fn from(error: klamm_operations::Error) -> Self {
+impl From<klamm_backlog::Error> for Error {
+    fn from(error: klamm_backlog::Error) -> Self {
         Self::Cluster(error.into())
     }
 }
@@ -183,9 +183,9 @@ impl From<AdminError> for ClusterError {
     }
 }
 
-impl From<klamm_operations::Error> for ClusterError {
-    fn from(error: klamm_operations::Error) -> Self {
-        use klamm_operations::Error::{Admin, Refused, Registry};
+impl From<klamm_backlog::Error> for ClusterError {
+    fn from(error: klamm_backlog::Error) -> Self {
+        use klamm_backlog::Error::{Admin, Refused, Registry};
 
         let is_retriable = match &error {
             Admin(error) => admin_error_may_pass(error),
@@ -250,8 +250,8 @@ mod tests {
             )];
             let errors: [Error; 4] = [
                 refused(code).into(),
-                klamm_operations::Error::Admin(refused(code)).into(),
-                klamm_operations::Error::Refused(of_items).into(),
+                klamm_backlog::Error::Admin(refused(code)).into(),
+                klamm_backlog::Error::Refused(of_items).into(),
                 ClusterError::of_leader(code)
                     .after("AUTHORIZATION-0: ")
                     .into(),

@@ -2,7 +2,7 @@
 //!
 //! The acceptance is an object of its own, so it does not stop a backup that is running.
 
-use klamm_operations::time::format_time;
+use klamm_backlog::time::format_time;
 
 use crate::cluster::abridged;
 use crate::format::{self, Gap, Manifest};

@@ -195,9 +195,9 @@ impl From<AdminError> for Problem {
     }
 }
 
-impl From<klamm_operations::Error> for Problem {
-    fn from(error: klamm_operations::Error) -> Self {
-        use klamm_operations::Error;
+impl From<klamm_backlog::Error> for Problem {
+    fn from(error: klamm_backlog::Error) -> Self {
+        use klamm_backlog::Error;
         match error {
             Error::Admin(error) => error.into(),
             Error::Refused(items) if !items.is_empty() => {

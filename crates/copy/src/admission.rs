@@ -1,8 +1,8 @@
 //! Finds the records that the target would reject or delete, where it is stricter than the source.
 
+use klamm_backlog::time::now_ms;
 use klamm_client::ConsumerRecord;
 use klamm_operations::definitions::Settings;
-use klamm_operations::time::now_ms;
 
 use crate::retention::Retention;
 use crate::{Error, Risk};

@@ -11,7 +11,7 @@ use crate::Options;
 pub enum Error {
     /// A request to one of the clusters failed, or was rejected.
     #[error(transparent)]
-    Cluster(#[from] klamm_operations::Error),
+    Cluster(#[from] klamm_backlog::Error),
     /// The source cannot be read.
     #[error(transparent)]
     Consume(ConsumeError),
@@ -101,7 +101,7 @@ impl Error {
     }
 
     pub(crate) fn refused(item: String, refusal: Refusal) -> Self {
-        Self::Cluster(klamm_operations::Error::Refused(vec![(item, refusal)]))
+        Self::Cluster(klamm_backlog::Error::Refused(vec![(item, refusal)]))
     }
 
     pub(crate) fn damaged(partition: &TopicPartition, error: &RecordError) -> Self {

@@ -1,7 +1,7 @@
 //! Whether a target keeps the records that its source keeps.
 
+use klamm_backlog::time::shown_duration;
 use klamm_operations::definitions::Settings;
-use klamm_operations::time::shown_duration;
 
 /// The settings that decide when records are deleted.
 pub(crate) const RETENTION_SETTINGS: [&str; 3] =

@@ -2,13 +2,13 @@
 //!
 //! The `destination` is the target's name with the clients of its cluster.
 
+use klamm_backlog::time::{now_ms, shown_duration};
 use klamm_client::unstable::try_creation;
 use klamm_client::{
     ConfigEntry, ConfigSource, ErrorCode, IsolationLevel, NewTopic, Topic, TopicPartition,
 };
 use klamm_config::setting::Scope;
 use klamm_operations::definitions::Settings;
-use klamm_operations::time::{now_ms, shown_duration};
 use klamm_operations::{shown, units};
 use klamm_reader::{Boundary, Placement};
 

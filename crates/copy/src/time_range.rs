@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
+use klamm_backlog::time::format_time;
 use klamm_client::{Consumer, IsolationLevel};
-use klamm_operations::time::format_time;
 use klamm_reader::{Boundary, Ranges, Scan};
 
 use crate::{Error, RecordFilter, Risk, Side};

@@ -53,11 +53,6 @@ pub use index::{
     read_transaction_index,
 };
 pub use journal::{Journal, Retirement, has_journal};
-pub use klamm_layout::epochs::EpochStart;
-pub use klamm_layout::names::{
-    FileKind, FolderKind, KEPT_SUFFIX, TopicPartition, file_name, folder_name, parse_file_name,
-    parse_folder_name,
-};
 pub use log::{
     AppendError, Appended, Cleanable, CleanerLimits, Compacted, CompactionError, DamageKind,
     DamageList, DamageTracker, DamagedRange, DeletedSegments, FileSlice, Filled, FlushDue,

@@ -13,7 +13,7 @@ use crate::dump::{
 use crate::error::StorageError;
 use crate::log::{DamageList, stored_damage};
 use crate::scan::{BatchEntry, Batches, ScanError};
-use klamm_layout::epochs::EpochStart;
+use klamm_layout::epochs::{EpochStart, LEADER_EPOCH_CHECKPOINT};
 use klamm_layout::names::{FileKind, parse_file_name};
 
 /// Something in a folder that is not as it should be.
@@ -301,7 +301,7 @@ impl Verifier<'_> {
     }
 
     fn check_epochs(&mut self) -> Result<(), StorageError> {
-        let name = dump::LEADER_EPOCH_CHECKPOINT;
+        let name = LEADER_EPOCH_CHECKPOINT;
         let epochs = match dump::read_epochs(self.disk, &self.dir.join(name)) {
             Err(e) if e.is_damage() => {
                 self.report(name, e.to_string());

@@ -7,7 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::support::{GOLDEN, GOLDEN_NOW_MS, copy_golden, open_real, opening, read_all};
-use klamm_log::{LogConfig, LogOpening, parse_file_name};
+use klamm_layout::names::parse_file_name;
+use klamm_log::{LogConfig, LogOpening};
 
 /// Every folder with a log: its name, log start, log end, and whether its topic has small segments and index
 /// intervals.

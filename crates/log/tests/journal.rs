@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use klamm_layout::names::TopicPartition;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk};
-use klamm_log::{
-    LeaderAppend, Loading, Log, LogConfig, LogDirs, StorageError, TopicPartition, flush_together,
-};
+use klamm_log::{LeaderAppend, Loading, Log, LogConfig, LogDirs, StorageError, flush_together};
 use klamm_protocol::Uuid;
 use klamm_random::Random;
 

@@ -1,5 +1,5 @@
 //! Exact mirrors that a MirrorMaker 2 file describes, with MirrorMaker's metrics. The mirrors themselves are the
-//! crate `klamm-exact`, whose items are re-exported here.
+//! crate `klamm-exact`.
 //!
 //! An exact mirror keeps the source's topic names, offsets and batches.
 
@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use klamm_client::TopicPartition;
-pub use klamm_exact::*;
+use klamm_exact::{
+    FOLLOW_DELETION, FOLLOW_TRUNCATION, Flow, FlowFile, FlowStatus, Meter, Mirror, Settings,
+};
 use klamm_records::{Codec, Compression};
 use tokio::time::sleep;
 

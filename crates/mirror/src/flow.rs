@@ -9,10 +9,11 @@ use klamm_client::{
 };
 use klamm_connect::config::{Config, Settings};
 use klamm_connect::{Context, Error};
+use klamm_exact::{Bandwidth, Filter};
 use klamm_text::pattern::Pattern;
 
 use crate::limits::{INTERVAL_MAX, INTERVAL_MIN};
-use crate::{Bandwidth, Filter, ReplicationPolicy, settings};
+use crate::{ReplicationPolicy, settings};
 
 /// One end of a flow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

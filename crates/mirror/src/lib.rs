@@ -11,7 +11,7 @@
 
 mod checkpoint;
 mod connector;
-pub mod exact;
+mod exact;
 mod file;
 mod flow;
 mod heartbeat;
@@ -27,7 +27,6 @@ mod status;
 mod tail;
 
 use klamm_connect::Plugin;
-pub use klamm_exact::{Bandwidth, Filter};
 
 pub use self::checkpoint::{Checkpoints, GroupSync, SyncHistory, sync_group};
 pub use self::file::MirrorFile;
@@ -36,7 +35,7 @@ pub use self::node::Node;
 pub use self::policy::ReplicationPolicy;
 pub use self::records::{Checkpoint, Heartbeat, MalformedRecord, OffsetPair, OffsetSync};
 pub use self::source::SyncSchedule;
-pub use self::status::{FlowStatus, GroupStatus, Observer, Skipped, TopicStatus};
+pub use self::status::Observer;
 
 const PACKAGE: &str = "org.apache.kafka.connect.mirror";
 const SOURCE_CONNECTOR: &str = "MirrorSourceConnector";

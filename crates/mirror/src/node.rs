@@ -8,14 +8,14 @@ use futures_util::future::BoxFuture;
 use klamm_connect::{
     Background, DedicatedListener, DedicatedNode, DedicatedWorker, Error, Plugins,
 };
+use klamm_exact::FlowStatus;
 use tokio::time::sleep;
 
 use crate::limits::STATUS_INTERVAL;
 use crate::source::reads_committed;
 use crate::status::StatusMetrics;
 use crate::{
-    CHECKPOINT_CONNECTOR, Flow, FlowStatus, HEARTBEAT_CONNECTOR, MirrorFile, Observer,
-    SOURCE_CONNECTOR,
+    CHECKPOINT_CONNECTOR, Flow, HEARTBEAT_CONNECTOR, MirrorFile, Observer, SOURCE_CONNECTOR,
 };
 
 /// A Connect worker for each flow of a file. Dropping the node ends them as a crash would.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use klamm_broker::environment::Environment;
 use klamm_broker::{Server, StartProgress};
 use klamm_config::load::LoadedConfig;
-use klamm_log::remote::RemoteStore;
+use klamm_layout::store::RemoteStore;
 
 use crate::error::Error;
 #[cfg(feature = "services")]

@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_backlog::offsets::{self, Offsets};
+use klamm_backlog::{Error, Operation, time};
 use klamm_client::{Admin, ClusterDescription, LogDir, OffsetSpec, Topic, TopicPartition};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
 use crate::lag::GroupLag;
 use crate::nodes::{self, Answers, ClientTraffic, Counters, Traffic};
-use crate::offsets::{self, Offsets};
-use crate::{Error, Operation, time};
 
 /// A broker that hangs delays a sample by this much.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(4);

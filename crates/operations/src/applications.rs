@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use klamm_backlog::error::all;
+use klamm_backlog::offsets::{Offsets, look_up};
+use klamm_backlog::schedules::Inbox;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{
     Admin, Consumer, ConsumerConfig, ErrorCode, Event, GroupOffset, GroupProtocol, IsolationLevel,
     OffsetSpec, TopicPartition,
@@ -14,10 +17,7 @@ use klamm_client::{
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
-use crate::offsets::{Offsets, look_up};
-use crate::schedules::Inbox;
 use crate::topic_rules::check_deletion;
-use crate::{Error, Operation};
 
 /// How long the group may take to turn into a classic one.
 const CONVERSION_TIME_MAX: Duration = Duration::from_secs(60);
@@ -120,7 +120,7 @@ impl StoppedApplication {
     }
 
     /// Plans a reset to this time, in milliseconds since 1970, or else to the oldest records. It changes nothing, and
-    /// refuses a [scheduler](crate::schedules).
+    /// refuses a [scheduler](klamm_backlog::schedules).
     #[inline(never)]
     pub fn plan_reset<'a>(
         &'a self,

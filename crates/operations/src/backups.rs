@@ -6,14 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::unstable::{FetchFrom, fetch_one, produce};
 use klamm_client::{Admin, AdminError, NewTopic, Refusal, Topic, TopicPartition};
 use klamm_metadata::backup_report::{self, Report, Verdict};
 use klamm_protocol::ErrorCode;
 use klamm_records::{BatchBuilder, DecompressLimits, NewRecord};
 use serde::{Deserialize, Serialize};
-
-use crate::{Error, Operation};
 
 /// The topic of the reports.
 pub const TOPIC: &str = backup_report::TOPIC;

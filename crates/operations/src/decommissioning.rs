@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, AdminError, RequestError, Uuid};
 use tokio::time::sleep;
 
@@ -16,7 +17,6 @@ use crate::balance::drain::{self, Drain, Remainder};
 use crate::balance::maintenance;
 use crate::moves::decommission::{is_serving, unregister};
 use crate::stopping::{Harm, Others};
-use crate::{Error, Operation};
 
 /// The time between two looks at whether the broker has stopped.
 const LOOK: Duration = Duration::from_millis(500);

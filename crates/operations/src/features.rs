@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Operation;
 use klamm_backlog::error::all;
 use klamm_client::{Admin, FeatureUpgrade};
 
-use crate::Operation;
 use crate::restart::versions_request;
 
 /// A feature of the cluster.

@@ -3,9 +3,8 @@
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, OpenTransaction, TopicPartition, TransactionFilter};
-
-use crate::{Error, Operation};
 
 /// Returns the transactions that no coordinator knows, and that have had no record for `longer_than_ms`.
 /// Without `topics`, it looks at all topics.
@@ -100,7 +99,10 @@ pub fn fence<'a>(admin: &'a Admin, transactional_id: &'a str) -> Operation<'a, (
     Box::pin(async move {
         let state = admin.describe_transaction(transactional_id).await?.state;
         if state != "Ongoing" {
-            return Err(Error::no_transaction(transactional_id.to_owned(), state));
+            return Err(Error::NoTransaction {
+                transactional_id: transactional_id.to_owned(),
+                state,
+            });
         }
         admin.fence_producer(transactional_id).await?;
         Ok(())

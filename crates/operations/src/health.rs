@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join};
+use klamm_backlog::Operation;
 use klamm_client::{
     Admin, AdminError, ClusterDescription, ClusterNode, ConfigResource, ErrorCode, Partition,
     Quorum, QuorumReplica, Reassignment, Topic, TopicPartition,
@@ -20,7 +21,6 @@ use tokio::time::timeout;
 
 pub use self::connector_statuses::failed_connectors;
 pub use self::rules::{RULES, Rule, Scope, Violation};
-use crate::Operation;
 use crate::copies::{self, Copies, Survey};
 use crate::nodes::{self, Answer, Answers, Condition, Disk};
 

@@ -1,11 +1,11 @@
 //! Health, lag, offset resets, placement and moves for any Kafka cluster.
 //!
 //! Plans are pure functions. Functions that ask or change a cluster take an [`Admin`](klamm_client::Admin)
-//! and return an [`Operation`]. The command line and the console only parse, call this crate and show.
-//! It is internal to Klamm, so any release may change it.
+//! and return an [`Operation`](klamm_backlog::Operation). The command line and the console
+//! only parse, call this crate and show. It is internal to Klamm, so any release may change it.
 //!
 //! ```no_run
-//! # async fn check(admin: &klamm_client::Admin) -> Result<(), klamm_operations::Error> {
+//! # async fn check(admin: &klamm_client::Admin) -> Result<(), klamm_backlog::Error> {
 //! let findings = klamm_operations::health::Picture::take(admin).await?.findings();
 //! assert!(findings.problems().is_empty());
 //! # Ok(())
@@ -44,6 +44,3 @@ pub mod stopping;
 pub mod topic_rules;
 pub mod trash;
 pub mod units;
-
-#[doc(inline)]
-pub use klamm_backlog::{Error, Operation, offsets, schedules, shares, tables, time};

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::Operation;
 use klamm_client::{
     Acl, AclFilter, AclOperation, AclResourceType, Admin, Permission, Principal, ScramMechanism,
 };
 
-use crate::Operation;
 use crate::names::names;
 use crate::nodes::{self, Logins, ScramUser};
 

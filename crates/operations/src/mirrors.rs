@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klamm_backlog::Operation;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
 use klamm_metadata::mirror_progress::{GROUP_PREFIX, RecordedProgress, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::MirrorRole;
 
-use crate::Operation;
 use crate::policies::Policies;
 
 /// A topic that has a role in an exact mirror.

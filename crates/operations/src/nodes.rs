@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_backlog::Operation;
 use klamm_client::unstable::describe_node;
 use klamm_client::{Admin, ErrorCode};
 use klamm_protocol::extensions::{DescribeNodeRequest, facts};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::Operation;
 
 /// A node that hangs must not hold up the answers of the others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
@@ -333,7 +332,7 @@ pub fn conditions(admin: &Admin) -> Operation<'_, Answers<Condition>> {
 pub(crate) async fn ask_all<T: DeserializeOwned>(
     admin: &Admin,
     name: &'static str,
-) -> Result<Answers<T>, crate::Error> {
+) -> Result<Answers<T>, klamm_backlog::Error> {
     let brokers = admin.describe_cluster(true).await?.brokers;
     // A client can connect only to the brokers that its metadata names.
     admin.describe_topics([""; 0]).await?;

@@ -8,10 +8,9 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Error;
 use klamm_backlog::error::TooFewBrokers;
 use klamm_client::{ClusterDescription, TopicPartition};
-
-use crate::Error;
 
 /// A broker that replicas may be on.
 #[derive(Clone, Debug, PartialEq)]

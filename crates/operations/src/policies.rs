@@ -4,12 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Operation;
 use klamm_client::{AclOperation, Admin};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorState};
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
-
-use crate::Operation;
 
 const NAMES: [&str; 4] = [
     "cleanup.policy",

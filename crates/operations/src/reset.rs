@@ -1,10 +1,9 @@
-//! Plans a reset of a group's offsets. [`GroupOffsets::alter`](crate::offsets::GroupOffsets::alter) carries
+//! Plans a reset of a group's offsets. [`GroupOffsets::alter`](klamm_backlog::offsets::GroupOffsets::alter) carries
 //! the plan out.
 
+use klamm_backlog::offsets::{Offsets, look_up};
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-
-use crate::offsets::{Offsets, look_up};
-use crate::{Error, Operation};
 
 /// The target of a reset.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, BrokerConnection, ElectionType, TopicPartition};
 use klamm_protocol::messages::ApiVersionsRequest;
 use tokio::time::{Instant, sleep};
 
 use crate::health::{self, Node, Picture};
 use crate::stopping::{self, Harm, Others};
-use crate::{Error, Operation};
 
 const LOOK: Duration = Duration::from_millis(500);
 /// The cluster has to be healthy for this long, since a broker may still show the time before a restart.

@@ -2,12 +2,11 @@
 //!
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
+use klamm_backlog::Operation;
 use klamm_backlog::error::all;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ResourceType};
 use klamm_config::setting::Scope;
 use klamm_config::table;
-
-use crate::Operation;
 
 /// Whether a setting decides which records are kept.
 pub fn concerns(name: &str) -> bool {

@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, BrokerConnection, RequestError, TopicPartition};
 use tokio::time::timeout;
 
 use crate::health::{self, Findings, Node, Picture};
+use crate::restart;
 use crate::stopping::{Harm, Others};
-use crate::{Error, Operation, restart};
 
 /// The failure of an [`Operator`], which comes back as [`RestartError::Operator`].
 pub type OperatorError = Box<dyn std::error::Error + Send + Sync>;

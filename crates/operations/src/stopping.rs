@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, ConfigResource, Partition, Quorum, QuorumReplica, TopicPartition};
 use tokio::time::{sleep, timeout};
 
@@ -12,7 +13,6 @@ use crate::balance::drain::needed_by_quorum;
 use crate::health::{self, Picture};
 use crate::logins::BrokerLogins;
 use crate::names::names;
-use crate::{Error, Operation};
 
 /// The topics whose settings one request asks for.
 const TOPICS_PER_REQUEST_MAX: usize = 1000;

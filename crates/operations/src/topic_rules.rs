@@ -8,14 +8,13 @@
 use std::collections::BTreeMap;
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, ConfigResource, ErrorCode, TopicPartition};
 use klamm_config::Source;
 use klamm_config::topic_rules::{TopicFacts, TopicRules, by_rule, is_clause};
 use klamm_metadata::configs::ConfigResourceType;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
-
-use crate::{Error, Operation};
 
 /// Values by the name of their setting or clause.
 type Settings = BTreeMap<String, String>;

@@ -1,10 +1,9 @@
 //! Sizes with units: in settings, as `7d` and `1GiB`, and for people to read.
 
+use klamm_backlog::time::parse_duration;
 use klamm_config::setting::{Kind, Scope};
 use klamm_config::table;
 use klamm_config::topic_rules::{self, RANGE};
-
-use crate::time::parse_duration;
 
 /// Decimal units as disks and networks count, binary ones with an i.
 const BYTES: [(&str, i64); 11] = [

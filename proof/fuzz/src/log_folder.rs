@@ -7,12 +7,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
+use klamm_layout::names::{FileKind, file_name};
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::disk::{self, Access, Disk};
-use klamm_log::{
-    FileKind, Finding, LeaderAppend, Log, LogConfig, LogOpening, OpenFiles,
-    dump::LEADER_EPOCH_CHECKPOINT, file_name, verify,
-};
+use klamm_log::{Finding, LeaderAppend, Log, LogConfig, LogOpening, OpenFiles, verify};
 use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord, batches};
 
 const DIR: &str = "/data/topic-0";

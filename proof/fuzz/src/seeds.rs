@@ -10,7 +10,7 @@ use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_config::setting::Scope;
-use klamm_log::FileKind;
+use klamm_layout::names::FileKind;
 use klamm_protocol::ApiKey;
 use klamm_records::{BatchHeader, DecompressLimits, RecordIter};
 
@@ -274,7 +274,7 @@ fn folders(corpus: &Path) -> Result<(), Box<dyn Error>> {
 
 /// A file as `log_folder` reads it; others than a log's own are left out.
 fn push_file(input: &mut Vec<u8>, name: &str, content: &[u8]) {
-    let (kind, offset) = match klamm_log::parse_file_name(name) {
+    let (kind, offset) = match klamm_layout::names::parse_file_name(name) {
         Some((offset, kind, "")) => (
             FileKind::ALL
                 .iter()
@@ -282,7 +282,7 @@ fn push_file(input: &mut Vec<u8>, name: &str, content: &[u8]) {
                 .unwrap_or(0),
             offset,
         ),
-        _ if name == klamm_log::dump::LEADER_EPOCH_CHECKPOINT => (FileKind::ALL.len(), 0),
+        _ if name == klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT => (FileKind::ALL.len(), 0),
         _ => return,
     };
     let (Ok(offset), Ok(length)) = (u8::try_from(offset), u16::try_from(content.len())) else {

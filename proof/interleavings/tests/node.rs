@@ -3,12 +3,10 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use klamm_layout::names::{FileKind, TopicPartition, file_name};
 use klamm_log::disk::read_exact_at;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
-use klamm_log::{
-    FileKind, LeaderAppend, Loading, Log, LogConfig, LogDirs, Offer, ReadError, TopicPartition,
-    file_name,
-};
+use klamm_log::{LeaderAppend, Loading, Log, LogConfig, LogDirs, Offer, ReadError};
 use klamm_protocol::Uuid;
 use klamm_records::{AcceptedBatch, BatchBuilder, BatchHeader, NewRecord, batches};
 

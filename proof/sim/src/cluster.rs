@@ -144,7 +144,7 @@ impl Cluster {
     /// Returns a flaw that some node has not repaired.
     pub(crate) fn open_flaw(&self) -> Option<String> {
         // An only node names what a power loss has taken, although it was acknowledged.
-        let is_promised = |partition: &klamm_log::TopicPartition, offsets| {
+        let is_promised = |partition: &klamm_layout::names::TopicPartition, offsets| {
             self.nodes.len() > 1
                 && self
                     .checks

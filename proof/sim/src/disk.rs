@@ -73,7 +73,7 @@ impl ProcessDisk {
             return;
         }
         let directory = path.parent().and_then(|dir| dir.file_name()?.to_str());
-        if let Some((partition, _)) = directory.and_then(klamm_log::parse_folder_name) {
+        if let Some((partition, _)) = directory.and_then(klamm_layout::names::parse_folder_name) {
             self.repaired.lock().insert(partition.to_string());
         }
     }

@@ -10,10 +10,11 @@ use std::time::Duration;
 use klamm_broker::environment::Environment;
 use klamm_broker::{Bounds, FormatOptions, InitialControllers};
 use klamm_config::load::{LoadedConfig, Options, load};
+use klamm_layout::names::FolderKind;
+use klamm_layout::store::RemoteStore;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{self, SimulatedDisk};
-use klamm_log::remote::RemoteStore;
-use klamm_log::{Finding, FolderKind, Log, LogOpening, OpenFiles, StorageError};
+use klamm_log::{Finding, Log, LogOpening, OpenFiles, StorageError};
 use klamm_node::{Launch, Node};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -220,7 +221,7 @@ impl Machine {
         // Nothing repairs a folder in the trash.
         let is_in_use = |kind| matches!(kind, FolderKind::Current | FolderKind::Future);
         let is_partition = |name: &str| {
-            klamm_log::parse_folder_name(name)
+            klamm_layout::names::parse_folder_name(name)
                 .is_some_and(|(_, kind)| !self.is_damaged || is_in_use(kind))
         };
         for folder in folders
@@ -243,7 +244,7 @@ impl Machine {
         let folder = dir.join(name);
         let findings = klamm_log::verify(&self.disk, &folder)?;
         let is_deleted = matches!(
-            klamm_log::parse_folder_name(name),
+            klamm_layout::names::parse_folder_name(name),
             Some((_, FolderKind::Deleted))
         );
         let may_be_torn = is_deleted && self.has_lost_power;

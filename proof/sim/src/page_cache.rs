@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use klamm_layout::names::{FileKind, parse_file_name};
 use klamm_log::disk::simulated::{SimulatedDisk, pages_of};
-use klamm_log::{FileKind, parse_file_name};
 
 /// A process finds its page cache dropped at its first question about it, and again after so many.
 pub(crate) const PROBES_BETWEEN_DROPS: u64 = 128;

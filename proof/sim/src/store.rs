@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
+use klamm_layout::store::{Bytes, RemoteStore, StoreError, StoreReply};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 

@@ -6,7 +6,6 @@
 mod cancel;
 mod create;
 mod describe;
-#[doc(hidden)]
 pub mod format;
 mod inbox;
 mod pending;
@@ -14,12 +13,9 @@ mod reading;
 
 pub use self::cancel::{Cancellation, Cancelled, cancel};
 pub use self::create::{NewInbox, check, check_names, create};
-#[doc(hidden)]
 pub use self::create::{group_settings, new_topics};
-#[doc(hidden)]
 pub use self::describe::count_schedulers;
 pub use self::describe::{Schedule, State, describe, schedulers};
 pub use self::inbox::{Inbox, list};
 pub use self::pending::{Listing, Pending, Position, Selection, pending};
-#[doc(hidden)]
 pub use self::reading::{totals, was_served};

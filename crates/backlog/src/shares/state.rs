@@ -53,7 +53,6 @@ pub struct PartitionState {
     /// Why the last attempt to write a dead letter has failed.
     pub dead_letter_problem: Option<String>,
     /// Retention has deleted the records below it, finished or not.
-    #[doc(hidden)]
     pub log_start_offset: i64,
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::shares::{Carried, Range, Standing, States};
 use klamm_client::TopicPartition;
-use klamm_operations::shares::{Carried, Range, Standing, States};
 
 use super::manifest::{Group, ShareRange, ShareState};
 

@@ -6,9 +6,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt;
+use klamm_backlog::offsets::GroupOffsets;
+use klamm_backlog::shares::{self, PartitionState};
 use klamm_client::TopicPartition;
-use klamm_operations::offsets::GroupOffsets;
-use klamm_operations::shares::{self, PartitionState};
 use klamm_records::{AnyBatch, BatchHeader, any_batches};
 use serde::Serialize;
 

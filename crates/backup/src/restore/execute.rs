@@ -13,13 +13,13 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use klamm_backlog::shares::{self, Destination};
 use klamm_client::{
     AlterConfig, ConfigChange, ConfigResource, ErrorCode, GroupOffset, Outcomes, TopicPartition,
 };
 use klamm_exact::{PINNED, resets};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 use klamm_operations::definitions::Cluster;
-use klamm_operations::shares::{self, Destination};
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::MirrorAction;
 use tokio::time::Instant;

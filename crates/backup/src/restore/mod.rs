@@ -17,11 +17,11 @@ mod tier;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::time::now_ms;
 use klamm_client::{Admin, NewTopic};
 use klamm_config::setting::Scope;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState, RESTORE_PEER};
 use klamm_operations::definitions::{self, Settings};
-use klamm_operations::time::now_ms;
 use serde::Serialize;
 
 pub use self::compare::Comparison;

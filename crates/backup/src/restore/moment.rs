@@ -4,7 +4,7 @@
 //! its partitions. A restore to a time starts from the last point before it, and adds records from the next point,
 //! which was taken at `Source::next_ms`. A point is whole if it lacks nothing.
 
-use klamm_operations::time::format_time;
+use klamm_backlog::time::format_time;
 
 use super::source::{Source, Span};
 use super::{Plan, RestoreOptions};

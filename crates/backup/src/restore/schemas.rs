@@ -14,7 +14,8 @@ use klamm_operations::definitions::{
     self, Cluster, Definitions, Schemas, Settings, Version, is_same_schema,
 };
 use klamm_records::{AnyBatch, DecompressLimits, any_batches};
-use klamm_registry::unstable::{Replayed, StoredVersion, subject};
+use klamm_registry::unstable::{Replayed, StoredVersion};
+use klamm_serdes::unstable::subject;
 
 use super::source::{self, Source};
 use super::{Plan, RestoreOptions};

@@ -15,7 +15,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use klamm_operations::time::format_time;
+use klamm_backlog::time::format_time;
 
 use super::batches::Batches;
 use super::tier::Segment;

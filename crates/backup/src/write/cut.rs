@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use klamm_backlog::shares;
 use klamm_client::unstable::hold_commits;
 use klamm_client::{Admin, AdminError, ErrorCode, GroupListing, TransactionFilter};
-use klamm_operations::shares;
 use klamm_protocol::messages::DescribeTransactionsRequest;
 use tokio::time::{Instant, timeout};
 
@@ -273,7 +273,7 @@ async fn read_groups(
             Ok(group) => {
                 groups.insert(name.clone(), group);
             }
-            Err(klamm_operations::Error::Admin(AdminError::Refused { refusal, .. }))
+            Err(klamm_backlog::Error::Admin(AdminError::Refused { refusal, .. }))
                 if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => {}
             Err(error) => {
                 groups.extend(earlier.remove_entry(name));
@@ -286,10 +286,7 @@ async fn read_groups(
     cluster::abridged(problems)
 }
 
-async fn read_group(
-    admin: &Admin,
-    listed: &GroupListing,
-) -> Result<Group, klamm_operations::Error> {
+async fn read_group(admin: &Admin, listed: &GroupListing) -> Result<Group, klamm_backlog::Error> {
     if listed.protocol_type == shares::PROTOCOL_TYPE {
         return Ok(Group::of_share_group(
             &shares::read(admin, &listed.id).await?,

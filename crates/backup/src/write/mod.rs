@@ -24,9 +24,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use klamm_backlog::time::now_ms;
 use klamm_client::Admin;
 use klamm_exact::Bandwidth;
-use klamm_operations::time::now_ms;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -5,7 +5,7 @@
 //! the next one. A manifest has its own time in `taken_ms`, and in `swept_ms` the time at which retention last ran.
 //! Retention deletes by these times, so this file also guards them against a wrong clock.
 
-use klamm_operations::time::{format_time, now_ms, shown_duration};
+use klamm_backlog::time::{format_time, now_ms, shown_duration};
 
 use super::BackupOptions;
 use super::ledger::Ledger;

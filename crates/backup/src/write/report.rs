@@ -1,9 +1,9 @@
 //! Tells the cluster the state of a backup, where `klamm backup status`, the doctor, the console and the metrics
 //! find it.
 
+use klamm_backlog::time::{format_time, now_ms};
 use klamm_client::{Admin, AdminError, ErrorCode};
 use klamm_operations::backups;
-use klamm_operations::time::{format_time, now_ms};
 use tokio::time::{sleep, timeout};
 
 use super::Backup;
@@ -126,10 +126,10 @@ impl Backup {
 
 /// Publishes a report, and retries while its topic is unknown. The first report creates that topic,
 /// which the brokers learn of a moment later, and a single run has no next report.
-async fn publish(report: &backups::Backup, admin: &Admin) -> Result<(), klamm_operations::Error> {
+async fn publish(report: &backups::Backup, admin: &Admin) -> Result<(), klamm_backlog::Error> {
     loop {
         match report.publish(admin).await {
-            Err(klamm_operations::Error::Admin(AdminError::Refused { refusal, .. }))
+            Err(klamm_backlog::Error::Admin(AdminError::Refused { refusal, .. }))
                 if matches!(
                     refusal.code,
                     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

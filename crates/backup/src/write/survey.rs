@@ -86,7 +86,7 @@ pub(super) async fn take(
             );
             draft.problems.extend(problems);
 
-            let taken_ms = klamm_operations::time::now_ms();
+            let taken_ms = klamm_backlog::time::now_ms();
             if let Err(error) = check_rights(admin, selection, &topics, draft).await {
                 draft.problems.push(format!("the lists of topics and groups cannot be checked, which needs Describe on the cluster: {error}"));
             }

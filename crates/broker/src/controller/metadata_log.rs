@@ -11,8 +11,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use klamm_layout::names::TopicPartition;
 use klamm_log::disk::{self, Access, Disk};
-use klamm_log::{FileSlice, Log, LogDirs, TopicPartition};
+use klamm_log::{FileSlice, Log, LogDirs};
 use klamm_metadata::log_batch::{LogBatch, decode_batch};
 use klamm_metadata::snapshot::SnapshotId;
 use klamm_quorum::log_state::EpochStart;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_log::{MoveError, TopicPartition};
+use klamm_layout::names::TopicPartition;
+use klamm_log::MoveError;
 use klamm_metadata::topic_name::reason_invalid;
 use klamm_protocol::messages::AlterReplicaLogDirsRequest;
 use klamm_protocol::messages::alter_replica_log_dirs_response::{

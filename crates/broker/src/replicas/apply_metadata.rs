@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use klamm_config::BrokerConfig;
-use klamm_log::{Claim, CreateError, LogDirs, Replica, TopicPartition};
+use klamm_layout::names::TopicPartition;
+use klamm_log::{Claim, CreateError, LogDirs, Replica};
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::{MetadataDelta, MetadataImage, Topic, TopicIdPartition, directory_id};
 use klamm_protocol::Uuid;

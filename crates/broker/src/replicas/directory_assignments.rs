@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::{LogDirs, TopicPartition};
+use klamm_layout::names::TopicPartition;
+use klamm_log::LogDirs;
 use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataImage, TopicIdPartition, directory_id};
 use klamm_protocol::Uuid;

@@ -22,8 +22,8 @@ pub(crate) mod trash;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
+use klamm_layout::store::RemoteStore;
 use klamm_log::LogDirs;
-use klamm_log::remote::RemoteStore;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_protocol::Uuid;
 use klamm_replica::Position;

@@ -10,8 +10,9 @@
 use std::collections::BTreeMap;
 
 use klamm_config::TopicConfig;
+use klamm_layout::names::TopicPartition;
 use klamm_log::bounds::ROOM_BYTES_MIN;
-use klamm_log::{DeletedTopic, LogDirs, Removal, RemovalCause, TopicPartition};
+use klamm_log::{DeletedTopic, LogDirs, Removal, RemovalCause};
 use klamm_metadata::configs::ConfigMap;
 use klamm_metadata::{MetadataImage, Topic};
 use klamm_protocol::extensions::HoldDeletedTopicResponse;

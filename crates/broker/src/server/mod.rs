@@ -11,7 +11,7 @@ use std::time::Duration;
 use klamm_config::load::LoadedConfig;
 use klamm_config::{BrokerConfig, Layers, NodeConfig};
 use klamm_controller::ControllerConfig;
-use klamm_log::remote::RemoteStore;
+use klamm_layout::store::RemoteStore;
 use klamm_log::{DirsError, LogDirs, StorageError};
 use klamm_metadata::features;
 use tokio::sync::watch::{Receiver, channel};

@@ -9,11 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_config::{BrokerConfig, Layers, NodeConfig};
+use klamm_layout::names::{FileKind, FolderKind, parse_file_name, parse_folder_name};
 use klamm_log::disk::Disk;
-use klamm_log::{
-    DirsError, FileKind, FolderKind, LoadReport, Loading, LogConfig, LogDirectory, LogDirs,
-    StorageError, parse_file_name, parse_folder_name,
-};
+use klamm_log::{DirsError, LoadReport, Loading, LogConfig, LogDirectory, LogDirs, StorageError};
 use klamm_metadata::configs::ConfigResource;
 use klamm_metadata::log_batch::{BatchContents, LogBatch};
 use klamm_metadata::snapshot::SnapshotId;

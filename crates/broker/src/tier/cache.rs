@@ -8,7 +8,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::remote::{Block, BlockSource, Bytes, RemoteStore, StoreError};
+use klamm_layout::store::{Bytes, RemoteStore, StoreError};
+use klamm_log::remote::{Block, BlockSource};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;

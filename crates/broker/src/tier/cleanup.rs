@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use klamm_log::remote::{parse_partition_folder, parse_segment_folder, partition_folder};
+use klamm_layout::objects::{parse_partition_folder, parse_segment_folder, partition_folder};
 use klamm_metadata::TopicIdPartition;
 use klamm_replica::tier::METADATA_TOPIC;
 

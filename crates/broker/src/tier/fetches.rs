@@ -11,7 +11,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_log::remote::{Block, Bytes, StoreError};
+use klamm_layout::store::{Bytes, StoreError};
+use klamm_log::remote::Block;
 use klamm_metadata::TopicIdPartition;
 use klamm_net::{FileSlice, FileSource};
 use klamm_protocol::ErrorCode;

@@ -10,7 +10,8 @@
 
 use std::sync::atomic::Ordering;
 
-use klamm_log::remote::{Bytes, SegmentObjects, StoreError, marker_key};
+use klamm_layout::objects::{SegmentObjects, marker_key};
+use klamm_layout::store::{Bytes, StoreError};
 
 use super::{Tier, TierError, segment_objects};
 use crate::limits::TIER_WITNESSES_MAX;

@@ -24,10 +24,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use klamm_config::{Layers, RemoteConfig};
-use klamm_log::remote::{
-    RemoteStore, SegmentObjects, StoreError, partition_folder, segment_folder,
-};
-use klamm_log::{EpochStart, StorageError};
+use klamm_layout::epochs::EpochStart;
+use klamm_layout::objects::{SegmentObjects, partition_folder, segment_folder};
+use klamm_layout::store::{RemoteStore, StoreError};
+use klamm_log::StorageError;
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::{ErrorCode, Request};
 use klamm_replica::tier::{Epochs, METADATA_TOPIC, RemoteSegment};

@@ -10,7 +10,8 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use klamm_log::remote::{BatchSearch, Block, RemoteBatches, RemoteFile, SegmentReader, blocks};
+use klamm_layout::names::RemoteFile;
+use klamm_log::remote::{BatchSearch, Block, RemoteBatches, SegmentReader, blocks};
 use klamm_log::{AbortedTransaction, RecordPosition};
 use klamm_protocol::ErrorCode;
 use klamm_replica::tier::{Lineage, RemoteLog, Span};

@@ -7,7 +7,8 @@
 
 use std::sync::Arc;
 
-use klamm_log::remote::{SegmentReader, StoreError};
+use klamm_layout::store::StoreError;
+use klamm_log::remote::SegmentReader;
 use klamm_log::{Filled, Hole, Offer};
 use klamm_records::{AnyBatch, any_batches};
 use klamm_replica::tier::Span;

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_config::TopicConfig;
-use klamm_log::remote::{RemoteFile, SegmentObjects};
-use klamm_log::{ClosedSegment, EpochStart, LocalSegments, Log, SegmentSummary, StorageError};
+use klamm_layout::epochs::EpochStart;
+use klamm_layout::names::RemoteFile;
+use klamm_layout::objects::SegmentObjects;
+use klamm_log::{ClosedSegment, LocalSegments, Log, SegmentSummary, StorageError};
 use klamm_metadata::MetadataImage;
 use klamm_protocol::Uuid;
 use klamm_replica::tier::{

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use klamm_harness::in_process::Node;
 use klamm_harness::waiting::until;
+use klamm_layout::names::TopicPartition;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
-use klamm_log::{Loading, LogConfig, LogDirs, TopicPartition};
+use klamm_log::{Loading, LogConfig, LogDirs};
 use klamm_protocol::messages::AlterReplicaLogDirsRequest;
 use klamm_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,

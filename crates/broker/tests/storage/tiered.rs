@@ -9,9 +9,9 @@ use std::{fmt, future, io};
 
 use klamm_harness::in_process::Node;
 use klamm_harness::waiting::until;
+use klamm_layout::store::{Bytes, RemoteStore, StoreError, StoreReply};
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
-use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
 use klamm_protocol::extensions::{DescribeNodeRequest, facts};
 use klamm_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,

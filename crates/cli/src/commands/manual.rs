@@ -16,7 +16,7 @@ Examples:
   klamm manual --search consumer lag";
 
 /// These directories are part of their pages' names. Every other page is named by its file alone,
-/// so that moving it does not break a released name.
+/// so that moving it does not change its name.
 const NAMED_DIRECTORIES: [&str; 4] = ["client", "concepts", "decisions", "tutorials"];
 
 /// A search result shows this many words of the matching line.

@@ -2,8 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, Subcommand};
+use klamm_backlog::time::{format_time, parse_duration};
 use klamm_client::{Admin, DelegationToken, NewDelegationToken, Principal};
-use klamm_operations::time::{format_time, parse_duration};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Error;
 use klamm_client::{Admin, AdminError, FeatureUpgrade, Features, Refusal};
 use klamm_metadata::MetadataVersion;
 use klamm_metadata::features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION,
     SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
 };
-use klamm_operations::{Error, features};
+use klamm_operations::features;
 use klamm_protocol::VersionRange;
 
 use super::cluster::{serving, versions_of};

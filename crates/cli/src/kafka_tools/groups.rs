@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::offsets::look_up;
 use klamm_client::{
     Admin, GroupDescription, GroupListing, GroupMember, IsolationLevel, OffsetSpec, TopicPartition,
 };
-use klamm_operations::offsets::look_up;
 
 use super::flags::Flags;
 use super::print;

@@ -1,7 +1,7 @@
 //! `kafka-get-offsets`.
 
+use klamm_backlog::offsets::look_up;
 use klamm_client::{IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::offsets::look_up;
 
 use super::flags::Flags;
 use super::print;

@@ -1,7 +1,7 @@
 //! Advice for the user when the cluster refuses a request or cannot be reached.
 
+use klamm_backlog::Error;
 use klamm_client::{AdminError, ConnectError, Outcomes, Refusal, RequestError};
-use klamm_operations::Error;
 use klamm_protocol::ErrorCode;
 
 use crate::terminal::failure::Failure;

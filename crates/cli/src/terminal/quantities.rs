@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use klamm_operations::time::{ParseError, now_ms, parse_duration, parse_time};
+use klamm_backlog::time::{ParseError, now_ms, parse_duration, parse_time};
 use klamm_operations::units::parse_bytes;
 
 /// A smaller number is no time since March 1973 in milliseconds. It is more likely seconds, or a year.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_backlog::time::now_ms;
 use klamm_client::{AclOperation, Admin, GroupListing, TopicPartition};
 use klamm_operations::lag::{self, Position};
-use klamm_operations::time::now_ms;
 use tokio::time::Instant;
 
 use crate::limits::{AGES_OF_GROUP_MAX, AGES_OF_SAMPLE_MAX};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::ops::Range;
 
-use klamm_operations::time::now_ms;
+use klamm_backlog::time::now_ms;
 
 use super::Sample;
 use super::past::RequestedTopics;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use klamm_backlog::offsets::Offsets;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
-pub(crate) use klamm_operations::offsets::Offsets;
 
 use crate::limits::CALL_PARTITIONS_MAX;
 use crate::problem::Result;

@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::time::now_ms;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::offsets::look_up;
-use klamm_operations::time::now_ms;
 use tokio::time::timeout;
 
 use super::history::History;

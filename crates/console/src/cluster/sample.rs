@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_backlog::offsets::GroupOffsets;
 use klamm_client::{AclOperation, Admin, LogDir, OffsetSpec, Quorum, Topic, TopicPartition, Uuid};
 use klamm_operations::health::{self, Expectations};
 use klamm_operations::lag::Position;
-use klamm_operations::offsets::GroupOffsets;
 use tokio::time::Instant;
 
 use super::groups::{GroupSample, measure_ages};

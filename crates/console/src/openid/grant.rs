@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use klamm_backlog::time::now_ms;
 use klamm_net::HeldToken;
-use klamm_operations::time::now_ms;
 use klamm_security::sasl::oauthbearer::{expiry_ms, text_claim};
 use serde_json::{Value, json};
 use tokio::time::Instant;

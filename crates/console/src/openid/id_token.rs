@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use klamm_operations::time::now_ms;
+use klamm_backlog::time::now_ms;
 use klamm_security::sasl::oauthbearer::Jwks;
 use klamm_security::sasl::oauthbearer::signed::SignedPolicy;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Says why brokers have refused a token. They answer only `invalid_token`, so the cause is read from the token.
 
+use klamm_backlog::time::now_ms;
 use klamm_client::ConnectError;
-use klamm_operations::time::now_ms;
 use klamm_security::sasl::oauthbearer::{expiry_ms, groups};
 use serde_json::Value;
 

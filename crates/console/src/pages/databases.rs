@@ -6,9 +6,9 @@
 //! A copy is a set of connectors that keeps a database's tables up to date in a target. The browser keeps the
 //! `live` part of a page up to date.
 
+use klamm_backlog::tables::QUERY;
 use klamm_client::AclOperation;
 use klamm_operations::databases::{DatabaseCopy, Role, Status, Table, TableState};
-use klamm_operations::tables::QUERY;
 use maud::{Html, html};
 use reqwest::Method;
 

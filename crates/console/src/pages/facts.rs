@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use klamm_backlog::tables::{self, Table};
 use klamm_client::AclOperation;
 use klamm_operations::nodes::{self, Answers, Event};
 use klamm_operations::policies::{self, Policies};
-use klamm_operations::tables::{self, Table};
 use maud::{Html, html};
 use reqwest::Method;
 

@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::offsets::GroupOffsets;
 use klamm_client::{GroupDescription, GroupMember, OffsetSpec, TopicPartition};
 use klamm_operations::nodes;
-use klamm_operations::offsets::GroupOffsets;
 use maud::{Html, html};
 
 use super::{browser, done};

@@ -5,9 +5,9 @@
 //! up to date.
 
 use futures_util::future::join_all;
+use klamm_backlog::shares::{Range, Standing};
 use klamm_client::TopicPartition;
 use klamm_operations::queues::{self, Jobs, Queue};
-use klamm_operations::shares::{Range, Standing};
 use maud::{Html, html};
 
 use crate::limits::PAGE_ROWS;

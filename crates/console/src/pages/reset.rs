@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use klamm_backlog::offsets::{GroupOffsets, Offsets};
 use klamm_client::TopicPartition;
-use klamm_operations::offsets::{GroupOffsets, Offsets};
 use klamm_operations::reset::{self, Reset, Target};
 use maud::{Html, html};
 

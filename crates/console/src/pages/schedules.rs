@@ -4,10 +4,10 @@
 //! writes each to the inbox's target topic when it is due.
 
 use futures_util::future::join_all;
-use klamm_client::AclOperation;
-use klamm_operations::schedules::{
+use klamm_backlog::schedules::{
     self, Cancellation, Cancelled, Inbox, Listing, Pending, Schedule, Selection, State,
 };
+use klamm_client::AclOperation;
 use maud::{Html, html};
 
 use super::{done, produce};
@@ -147,7 +147,7 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ht
         records, has_more, ..
     } = match schedules::pending(&visit.cluster.background, inbox, &selection).await {
         // The changelog exceeds `bytes_max`, or the inbox is gone.
-        Err(error @ klamm_operations::Error::Obstacles(_)) => {
+        Err(error @ klamm_backlog::Error::Obstacles(_)) => {
             return Err(Problem::invalid(format!(
                 "{error}. Use klamm schedule list."
             )));

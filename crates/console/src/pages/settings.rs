@@ -1,10 +1,10 @@
 //! Settings of topics and brokers. A topic's settings can be changed one at a time.
 
+use klamm_backlog::time::parse_duration;
 use klamm_client::{
     AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType,
 };
 use klamm_config::setting::Scope;
-use klamm_operations::time::parse_duration;
 use maud::{Html, html};
 
 use super::done;

@@ -8,9 +8,9 @@
 
 use std::collections::BTreeSet;
 
+use klamm_backlog::schedules::{self, Inbox};
 use klamm_client::schedule::{CANCEL, DELAY_MS, DELIVER_AT};
 use klamm_client::{AclOperation, Record};
-use klamm_operations::schedules::{self, Inbox};
 
 use crate::connect::Feeds;
 use crate::problem::Result;

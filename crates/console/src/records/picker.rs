@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
+use klamm_backlog::offsets::look_up;
 use klamm_client::{
     Consumer, Event, IsolationLevel, OffsetSpec, Record, Records, StartAt, TopicPartition,
 };
-use klamm_operations::offsets::look_up;
 
 use super::{SHORT_WAIT_MS, consumer};
 use crate::cluster::Offsets;

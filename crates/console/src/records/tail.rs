@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
+use klamm_backlog::offsets::look_up;
 use klamm_client::{Consumer, Event, OffsetSpec, StartAt};
 use klamm_http::budget::Share;
-use klamm_operations::offsets::look_up;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::query::{Query, read_cursor, write_cursor};

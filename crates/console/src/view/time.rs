@@ -2,8 +2,8 @@
 //! The script `times.js` can show each `time` element in the browser's zone.
 
 use jiff::Timestamp;
-pub(crate) use klamm_operations::time::now_ms;
-use klamm_operations::time::parse_time;
+pub(crate) use klamm_backlog::time::now_ms;
+use klamm_backlog::time::parse_time;
 use maud::{Html, html};
 
 use crate::problem::{Problem, Result};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::time::now_ms;
 use klamm_client::{GroupOffset, ProducerRecord, TopicPartition};
 use klamm_console::Masks;
 use klamm_harness::waiting::until_async;
-use klamm_operations::time::now_ms;
 
 use crate::company::Company;
 use crate::fields::headers;

@@ -1,7 +1,7 @@
 //! Masked fields on every way out of the console. All hidden data begins with `SECRET`.
 
+use klamm_backlog::schedules::format::Totals;
 use klamm_console::{Masks, RouteKind, routes};
-use klamm_operations::schedules::format::Totals;
 use klamm_serdes::{Schema, SchemaType, Serializer};
 
 use crate::company::Company;

@@ -9,11 +9,11 @@ pub enum Error {
         /// `old` or `new`.
         alias: &'static str,
         /// The failure.
-        source: klamm_operations::Error,
+        source: klamm_backlog::Error,
     },
     /// The new cluster has not taken all definitions.
     #[error("the topic settings, ACLs and other definitions could not be copied: {0}")]
-    Definitions(#[source] klamm_operations::Error),
+    Definitions(#[source] klamm_backlog::Error),
     /// A step of the mirror failed.
     #[error(transparent)]
     Mirror(#[from] crate::Error),

@@ -87,7 +87,7 @@ impl Side {
             .map_err(|error| self.failure(error))
     }
 
-    fn failure(&self, source: klamm_operations::Error) -> Error {
+    fn failure(&self, source: klamm_backlog::Error) -> Error {
         Error::Cluster {
             alias: self.alias,
             source,

@@ -55,7 +55,7 @@ impl Mirror {
         };
         let denials = match acls::read(&site.admin, &filter).await {
             // The right to see ACLs is optional, and the periodic copy reports its lack.
-            Err(klamm_operations::Error::Admin(AdminError::Refused { refusal, .. }))
+            Err(klamm_backlog::Error::Admin(AdminError::Refused { refusal, .. }))
                 if refusal.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED =>
             {
                 None

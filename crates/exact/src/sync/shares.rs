@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
+use klamm_backlog::shares::{self, Carried, Destination, PartitionState, States};
 use klamm_client::{AdminError, ErrorCode, TopicPartition};
-use klamm_operations::shares::{self, Carried, Destination, PartitionState, States};
 use tokio::time::sleep;
 
 use super::offsets::Ends;
@@ -230,16 +230,16 @@ fn destination(view: &PartitionView, state: Carried) -> Destination {
     Destination::new(view.name.clone(), state).of_mirror(view.topic_id, view.mirror_epoch)
 }
 
-fn code_of(error: &klamm_operations::Error) -> Option<ErrorCode> {
+fn code_of(error: &klamm_backlog::Error) -> Option<ErrorCode> {
     match error {
-        klamm_operations::Error::Admin(AdminError::Refused { refusal, .. }) => Some(refusal.code),
+        klamm_backlog::Error::Admin(AdminError::Refused { refusal, .. }) => Some(refusal.code),
         _ => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use klamm_operations::shares::{Range, Standing};
+    use klamm_backlog::shares::{Range, Standing};
 
     use super::*;
 

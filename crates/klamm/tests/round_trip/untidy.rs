@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use klamm_backlog::time::now_ms;
 use klamm_client::{
     Acknowledgement, ConsumerConfig, GroupOffset, Header, IsolationLevel, OffsetSpec, Producer,
     ProducerConfig, ProducerRecord, ShareConsumer, TopicPartition, crc32_partition_for_key,
     partition_for_key,
 };
 use klamm_harness::waiting::{equal, soon, until};
-use klamm_operations::time::now_ms;
 use klamm_random::Random;
 use serde_json::{Value, json};
 
@@ -367,7 +367,7 @@ fn work_on_queue(site: &Site, random: &mut Random) -> BTreeSet<String> {
     until("the dead letters are written", || {
         let states = site
             .runtime
-            .block_on(klamm_operations::shares::read(&site.admin, QUEUE))
+            .block_on(klamm_backlog::shares::read(&site.admin, QUEUE))
             .unwrap();
         states.values().all(|state| state.counts().unwritten == 0)
     });

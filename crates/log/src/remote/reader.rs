@@ -6,9 +6,11 @@ use std::io;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
+use klamm_layout::names::RemoteFile;
+use klamm_layout::objects::SegmentObjects;
+use klamm_layout::store::{RemoteStore, StoreError};
 use klamm_records::{AnyBatch, BatchHeader};
 
-use super::{RemoteFile, RemoteStore, SegmentObjects, StoreError};
 use crate::bounds::{REMOTE_BLOCK_BYTES, REMOTE_BLOCKS_HELD_MAX, REMOTE_INDEX_BLOCK_BYTES};
 use crate::index::AbortedTransaction;
 use crate::log::TierStart;

@@ -9,9 +9,10 @@ use crate::support::dirs::{
     append, checkpointed, create, formatted, load, metadata, open, partition,
 };
 use crate::support::values;
+use klamm_layout::names::TopicPartition;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
-use klamm_log::{CreateError, Loading, LogConfig, TopicPartition};
+use klamm_log::{CreateError, Loading, LogConfig};
 use klamm_protocol::Uuid;
 
 #[test]

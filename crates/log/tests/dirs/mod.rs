@@ -11,11 +11,12 @@ use crate::support::dirs::{
     trash_kinds,
 };
 use crate::support::{GOLDEN, batch, copy_golden, read_all, values};
+use klamm_layout::names::TopicPartition;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::disk::{self, Disk, RealDisk};
 use klamm_log::{
     Claim, CreateError, DirsError, LeaderAppend, Loading, LogConfig, LogDirs, MetaProperties,
-    TopicPartition, TrashKind,
+    TrashKind,
 };
 use klamm_protocol::Uuid;
 

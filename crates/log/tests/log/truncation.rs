@@ -587,7 +587,7 @@ fn a_tiered_log_postpones_what_it_has_no_room_for() {
     assert!(log.truncate_to(1, 0).unwrap_err().postpones_truncation());
     assert_eq!((values(&log, 0).len(), log.epochs().len()), (3, 3));
 
-    let epochs = vec![klamm_log::EpochStart {
+    let epochs = vec![klamm_layout::epochs::EpochStart {
         epoch: 7,
         start_offset: 0,
     }];

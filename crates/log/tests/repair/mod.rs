@@ -11,11 +11,12 @@ mod whole_copy;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use klamm_layout::names::TopicPartition;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
 use klamm_log::{
     AbortedTransaction, Filled, LeaderAppend, Loading, Log, LogConfig, LogDirs, ReadError,
-    ScrubPosition, TopicPartition,
+    ScrubPosition,
 };
 use klamm_protocol::Uuid;
 

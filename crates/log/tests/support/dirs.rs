@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use klamm_layout::names::TopicPartition;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::{
     Claim, DirsError, LeaderAppend, LoadReport, Loading, LogConfig, LogDirs, Removal, RemovalCause,
-    Replica, TopicPartition, TrashKind,
+    Replica, TrashKind,
 };
 use klamm_protocol::Uuid;
 

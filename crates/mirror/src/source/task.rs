@@ -13,6 +13,7 @@ use klamm_connect::data::Map;
 use klamm_connect::{
     Context, Copied, Error, MetricSource, SourceRecord, SourceTask, SourceTaskContext, now_ms,
 };
+use klamm_exact::Bandwidth;
 use tokio::time::{Instant, sleep_until};
 
 use super::gaps::Gaps;
@@ -21,7 +22,7 @@ use super::{ASSIGNED, TASK_BANDWIDTH};
 use crate::limits::{POLL_BYTES, RETRY_PAUSE};
 use crate::metrics::{Metric, Summary, TaskMetrics};
 use crate::source_offsets::source_partition;
-use crate::{Bandwidth, Flow, OffsetPair, SOURCE_CONNECTOR, Side};
+use crate::{Flow, OffsetPair, SOURCE_CONNECTOR, Side};
 
 /// The bytes that a record counts for in a poll beside its content.
 const RECORD_BYTES: usize = 64;

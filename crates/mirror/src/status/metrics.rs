@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use klamm_connect::{MetricSource, Samples};
+use klamm_exact::{FlowStatus, Skipped};
 use parking_lot::Mutex;
-
-use super::{FlowStatus, Skipped};
 
 #[derive(Default)]
 pub(crate) struct StatusMetrics(Mutex<BTreeMap<String, FlowStatus>>);

@@ -5,7 +5,5 @@ mod metrics;
 mod observer;
 mod stored;
 
-pub use klamm_exact::{FlowStatus, GroupStatus, Skipped, TopicStatus};
-
 pub(crate) use self::metrics::StatusMetrics;
 pub use self::observer::Observer;

@@ -9,10 +9,10 @@ use klamm_client::{
     OffsetSpec, TopicPartition,
 };
 use klamm_connect::{Context, Error};
+use klamm_exact::{FlowStatus, GroupStatus, Skipped, TopicStatus};
 
 use super::lag::{self, Progress};
 use super::stored::StoredState;
-use super::{FlowStatus, GroupStatus, Skipped, TopicStatus};
 use crate::checkpoint::{CommittedOffsets, committed_offsets, consumer_groups, group_refusal};
 use crate::limits::STATUS_TIMEOUT;
 use crate::source::{PartitionCounts, Topics};

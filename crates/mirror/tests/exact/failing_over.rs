@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_exact::{Environment, Mirror, Promotion};
 use klamm_harness::waiting::{becomes, containing, until_async};
-use klamm_mirror::exact::{Environment, Mirror, Promotion};
 
 use crate::exact::clusters::*;
 

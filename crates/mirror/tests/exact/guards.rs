@@ -295,7 +295,7 @@ async fn a_copy_and_a_saved_tail_have_their_denials_from_the_start() {
     a.write("t", "only here").await.unwrap();
     a.cluster.stop_node(1).unwrap();
     forward(&a, &b)
-        .promote(klamm_mirror::exact::Promotion {
+        .promote(klamm_exact::Promotion {
             reverse: true,
             ..FORCED
         })

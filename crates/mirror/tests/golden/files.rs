@@ -162,7 +162,7 @@ async fn aliases_name_the_copies_and_not_the_clusters_of_the_file() {
             2,
             "{aliases}"
         );
-        let exact = klamm_mirror::exact::Mirror::of_file(&file, &Default::default()).unwrap();
+        let exact = klamm_exact::Mirror::of_file(&file, &Default::default()).unwrap();
         assert_eq!(
             exact
                 .iter()

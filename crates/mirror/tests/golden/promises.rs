@@ -4,8 +4,9 @@ use klamm_client::{
     Consumer, ConsumerConfig, Event, NewPartitions, Producer, ProducerConfig, ProducerRecord,
 };
 use klamm_connect::{Plugins, Worker};
+use klamm_exact::FlowStatus;
 use klamm_harness::waiting::becomes;
-use klamm_mirror::{Checkpoints, FlowStatus, GroupSync, MirrorFile, Node, Observer, sync_group};
+use klamm_mirror::{Checkpoints, GroupSync, MirrorFile, Node, Observer, sync_group};
 
 use crate::golden::cluster::Cluster;
 use crate::golden::settings;

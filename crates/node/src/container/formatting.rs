@@ -7,8 +7,9 @@ use base64::alphabet::URL_SAFE;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use klamm_broker::{FormatOptions, InitialControllers};
 use klamm_config::NodeConfig;
+use klamm_layout::names::parse_folder_name;
+use klamm_log::MetaProperties;
 use klamm_log::disk::RealDisk;
-use klamm_log::{MetaProperties, parse_folder_name};
 
 use super::plan::Plan;
 use crate::error::Error;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use klamm_broker::Server;
 use klamm_config::load::LoadedConfig;
 use klamm_config::{Layers, RemoteConfig};
-use klamm_log::remote::RemoteStore;
+use klamm_layout::store::RemoteStore;
 
 use self::thread::Reporter;
 pub use self::thread::ServiceHandle;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use klamm_broker::schemas::{Answer, Question, SchemaId, Schemas, SchemasSlot};
 use klamm_config::Layers;
 use klamm_net::BoxFuture;
-use klamm_registry::unstable::Rules;
 use klamm_registry::{Client, Guid};
+use klamm_serdes::unstable::Rules;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 

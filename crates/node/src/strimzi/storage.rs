@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 
 use klamm_broker::{FormatOptions, InitialControllers};
 use klamm_config::NodeConfig;
+use klamm_layout::names::parse_folder_name;
+use klamm_log::MetaProperties;
 use klamm_log::disk::RealDisk;
-use klamm_log::{MetaProperties, parse_folder_name};
 
 use crate::error::{Context, Error};
 use crate::notices::note;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use klamm_backlog::Error;
 use klamm_client::{Admin, TopicPartition};
 use klamm_config::BrokerConfig;
 use klamm_metadata::broker_modes::{self, BrokerList};
@@ -24,7 +25,6 @@ use super::bounds::{DRAIN_LOOK, LOOK, PLACED_BY_HAND_TIME, TRAFFIC_WATCH_MIN};
 use super::execution::{Order, Overseer, carry_out, finish_leftovers};
 use super::traffic::Meter;
 use super::{Options, Picture, Plan, Reason, State, Step, Work, drain};
-use crate::Error;
 
 /// The broker that a balancer runs beside.
 pub trait Host: Send + Sync {

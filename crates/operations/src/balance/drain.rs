@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, Quorum};
 use klamm_metadata::broker_modes::{BrokerList, DRAINING};
 use tokio::time::{Instant, sleep};
@@ -20,8 +21,8 @@ use super::execution::{Order, Overseer, choose_wave, finish_leftovers, fits};
 use super::picture::Partition;
 use super::wave::Wave;
 use super::{Options, Picture, Plan, State, Status, Step, modes, set_excluded, settings};
+use crate::health;
 use crate::names::names;
-use crate::{Error, Operation, health};
 
 /// The replicas that a broker still holds, and the reasons why they stay.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -99,7 +100,7 @@ impl<'d> Drain<'d> {
         Box::pin(async move {
             self.is_stored = modes::add(self.admin, DRAINING, self.broker, self.throttle).await?;
             if !self.is_stored {
-                // An earlier release knows only the user's list.
+                // Apache Kafka does not know the list of drains, so the drain uses the user's list.
                 set_excluded(self.admin, self.broker, true).await?;
             }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::Admin;
 use klamm_metadata::broker_modes::DRAINING;
 
@@ -17,7 +18,6 @@ use super::bounds::{DISK_PERCENT_LAST, WAVE_COPIES_MAX, WAVE_SECONDS, WAVE_STEPS
 use super::throttles::ThrottledReplicas;
 use super::wave::Wave;
 use super::{Picture, Plan, Reason, State, Step, drain, modes, settings};
-use crate::{Error, Operation};
 
 /// The caller of an execution, which is asked again at each look.
 pub(super) trait Overseer: Send + Sync {

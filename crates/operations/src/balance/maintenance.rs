@@ -1,10 +1,10 @@
 //! Maintenance mode: a broker keeps its replicas, and the controller moves its leaders to other brokers.
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, ElectionType, TopicPartition};
 use klamm_metadata::broker_modes::MAINTENANCE;
 
 use super::{modes, settings};
-use crate::{Error, Operation};
 
 /// The partitions that a broker in maintenance still leads.
 #[derive(Clone, Debug, Default, PartialEq)]

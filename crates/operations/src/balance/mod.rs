@@ -9,7 +9,7 @@
 //!
 //! ```no_run
 //! # use klamm_operations::balance::{Options, Plan};
-//! # async fn show(admin: &klamm_client::Admin) -> Result<(), klamm_operations::Error> {
+//! # async fn show(admin: &klamm_client::Admin) -> Result<(), klamm_backlog::Error> {
 //! let plan = Plan::make(admin, &Options::default()).await?;
 //! assert_eq!(plan.copied_bytes(), 0, "{}", plan.summary());
 //! # Ok(())

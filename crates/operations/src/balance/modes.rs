@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Error;
 use klamm_backlog::error::all;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource};
 use klamm_metadata::broker_modes::{BrokerList, parse};
@@ -9,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use super::bounds::{LOOK, MODE_SHOWN_WITHIN};
 use super::settings;
-use crate::Error;
 
 /// Returns the brokers of a list among a broker's settings.
 pub(crate) fn among(settings: &BTreeMap<String, String>, list: &str) -> BrokerList {

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use futures_util::future::join_all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, AdminError, ClusterNode, LogDir, TopicPartition};
 
 use super::bounds::ANSWER_TIME_MAX;
 use crate::moves::UnderWay;
-use crate::{Error, Operation};
 
 /// A cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]

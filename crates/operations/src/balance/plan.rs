@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use klamm_backlog::Operation;
 use klamm_client::{Admin, TopicPartition};
 
 use super::bounds::PASSES_MAX;
@@ -16,7 +17,6 @@ use super::model::{Item, Model};
 use super::picture::Partition;
 use super::traffic::Meter;
 use super::{Load, Measure, Options, Picture, State, detours, evening, repair};
-use crate::Operation;
 
 /// The steps that balance a cluster, and their effect.
 #[derive(Clone, Debug, PartialEq)]

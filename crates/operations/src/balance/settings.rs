@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, TopicPartition};
 use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 
 use super::bounds::DISK_PERCENT_MAX;
 use super::modes;
-use crate::{Error, Operation};
 
 const EXCLUDED_BROKERS: &str = "klamm.balance.excluded.brokers";
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use klamm_backlog::Operation;
 use klamm_client::Admin;
 use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 use klamm_protocol::extensions::facts;
 use serde::{Deserialize, Serialize};
 
 use super::{modes, settings};
-use crate::{Operation, nodes};
+use crate::nodes;
 
 /// The state of balancing in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use klamm_backlog::Error;
 use klamm_backlog::error::all;
 use klamm_client::unstable::offers;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, TopicPartition};
@@ -20,7 +21,6 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use tokio::time::{Instant, sleep};
 
 use super::Step;
-use crate::Error;
 
 const MARK: &str = "2147483647:2147483647";
 /// The names of the balancer's rates with commas between them, or [`NO_RATES`].

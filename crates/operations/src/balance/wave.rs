@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use klamm_backlog::Error;
 use klamm_backlog::error::all;
 use klamm_client::{Admin, ElectionType, ErrorCode, Refusal, RequestError, TopicPartition};
 use klamm_protocol::messages::AlterPartitionReassignmentsRequest;
@@ -18,7 +19,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::bounds::{ANSWER_TIME_MAX, LOOK, LOOKS_PER_COUNT, STALL_TIME_MAX};
 use super::execution::{Order, Overseer};
 use super::{Step, throttles};
-use crate::Error;
 use crate::moves::UnderWay;
 use crate::shown::{self, Replicas};
 

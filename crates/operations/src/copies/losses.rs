@@ -5,13 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_backlog::error;
+use klamm_backlog::{Operation, error};
 use klamm_client::{Admin, TopicPartition};
 use klamm_protocol::extensions::AlterCopiesRequest;
 use klamm_protocol::extensions::alter_copies_request::AcceptedLoss;
 
 use super::{Flaw, Survey, alter};
-use crate::Operation;
 
 /// What accepting the losses of some partitions would do.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -10,6 +10,8 @@ pub mod scrub;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use klamm_backlog::time::shown_duration;
+use klamm_backlog::{Error, Operation};
 use klamm_client::unstable::alter_copies;
 use klamm_client::{Admin, AdminError, ErrorCode, Refusal, TopicPartition};
 use klamm_protocol::extensions::{AlterCopiesRequest, facts};
@@ -17,8 +19,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::names::names;
 use crate::nodes::{self, Answer, Answers};
-use crate::time::shown_duration;
-use crate::{Error, Operation};
 
 /// A scrub is never overdue sooner, since a round over a large disk outlasts a short interval.
 const OVERDUE_MS_MIN: i64 = 86_400_000;

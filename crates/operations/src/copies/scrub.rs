@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::Admin;
 use klamm_protocol::extensions::AlterCopiesRequest;
 use tokio::time::{Instant, sleep};
 
 use super::{Copies, Flaw, Round, Survey, alter, of_brokers, survey};
 use crate::nodes::Answer;
-use crate::{Error, Operation};
 
 /// The time between two questions to the brokers.
 const LOOK: Duration = Duration::from_millis(500);

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use klamm_backlog::Operation;
 use klamm_client::{Admin, Topic};
 use klamm_protocol::extensions::facts;
 use serde::Deserialize;
 
 use super::Requests;
-use crate::Operation;
 use crate::nodes::{Answers, ask_all};
 
 /// The name for all topics that the user may not see. No topic can have it.

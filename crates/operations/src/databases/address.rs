@@ -21,7 +21,6 @@ impl Engine {
     ///
     /// Only a target of the same engine can use the source's types. Text can express every array and decimal of
     /// PostgreSQL, but an Iceberg table needs them as such.
-    #[doc(hidden)]
     pub fn type_fidelity(self, targets: &[String]) -> Option<&'static str> {
         let is_same = |url: &String| Address::parse(url).is_ok_and(|target| target.engine == self);
         match self {
@@ -32,7 +31,6 @@ impl Engine {
     }
 
     /// Returns the engine of a database's URL.
-    #[doc(hidden)]
     pub fn of_url(url: &str) -> Option<Self> {
         Address::parse(url).ok().map(|address| address.engine)
     }

@@ -62,7 +62,7 @@ impl Role {
 }
 
 impl DatabaseCopy {
-    /// Returns the copies in the answer to `GET /connectors` with [`QUERY`](crate::tables::QUERY), ordered by name.
+    /// Returns the copies in the answer to `GET /connectors` with [`QUERY`](klamm_backlog::tables::QUERY), ordered by name.
     pub fn all(answer: &Value) -> Vec<Self> {
         let connector = |copy: &str, role: Role| {
             let name = role.connector(copy);

@@ -419,7 +419,7 @@ fn sql(to: &Address) -> Result<Settings, InvalidCopy> {
 
 fn iceberg(name: &str, catalog: &str) -> Result<Settings, InvalidCopy> {
     let mut all = settings([
-        ("connector.class", crate::tables::CONNECTOR_CLASS),
+        ("connector.class", klamm_backlog::tables::CONNECTOR_CLASS),
         ("mode", "upsert"),
         ("value.envelope", "debezium"),
         // The source leaves a value out only if its row or its column is gone by now.

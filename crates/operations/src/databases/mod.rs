@@ -30,11 +30,8 @@ pub const CONDITIONS: &str = "snapshot.request.conditions";
 /// A source's setting with the rows that its snapshots beside the stream may read in an hour.
 pub const BUDGET: &str = "database.copy.rows.per.hour";
 /// A source's setting with the generation of its copy. A copy created by 0.3.0 lacks it.
-#[doc(hidden)]
 pub const GENERATION: &str = "database.copy.generation";
 /// A source's setting with patterns for the tables that such a copy has rebuilt since, and that get native types.
-#[doc(hidden)]
 pub const REBUILT: &str = "database.copy.rebuilt.tables";
 /// A source's setting that says how its records describe the source's types. See [`Engine::type_fidelity`].
-#[doc(hidden)]
 pub const TYPES: &str = "database.copy.types";

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Acl, AclFilter, Admin, AdminError, ErrorCode, PatternType, Refusal};
 
 use super::AclEntry;
-use crate::{Error, Operation};
 
 /// The ACLs of one request. The first ACL of a cluster may take away the permission to create the others, so they
 /// travel together.

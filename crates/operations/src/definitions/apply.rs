@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{AlterConfig, ConfigChange, NewPartitions, NewTopic, Outcomes};
 
 use super::acls::{self, ACLS_MAX};
 use super::change::name_of;
 use super::{Change, Cluster, Difference, Plan, has_rules, registry};
 use crate::shown::{Replicas, by_every_broker};
-use crate::{Error, Operation};
 
 /// The topics or resources of one request. A controller takes 10,000 records at once.
 const CHANGES_MAX: usize = 20;

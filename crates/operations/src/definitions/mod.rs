@@ -10,14 +10,12 @@
 //! - Rules for topics are defaults of all brokers. A file has them as a part of its own, and only that part prunes them.
 //! - An interrupted plan is continued by making and applying it again.
 
-#[doc(hidden)]
 pub mod acls;
 mod apply;
 mod change;
 mod file;
 mod plan;
 mod read;
-#[doc(hidden)]
 pub mod registry;
 mod rule_plan;
 mod schema_plan;

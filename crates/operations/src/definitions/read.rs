@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{
     AclFilter, Admin, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Refusal, RequestError,
     ResourceType,
@@ -15,7 +16,6 @@ use super::change::name_of;
 use super::unlisted::{SCHEMAS_TOPIC, configured_subjects};
 use super::{ALL_BROKERS, Cluster, Definitions, Quota, Settings, TopicDefinition, acls, registry};
 use crate::topic_rules::layouts;
-use crate::{Error, Operation};
 
 /// The resources of one DescribeConfigs. Its answer has some kilobytes for each.
 const RESOURCES_MAX: usize = 500;

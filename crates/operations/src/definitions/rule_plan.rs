@@ -6,12 +6,12 @@
 //! A rule limits the partitions, replicas, settings or deletion of topics. Each of its clauses is stored as a default
 //! setting of all brokers.
 
+use klamm_backlog::Error;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ResourceType};
 use klamm_config::topic_rules::{TopicFacts, TopicRules, by_rule, is_clause, setting_name, split};
 
 use super::plan::differences;
 use super::{ALL_BROKERS, Change, Definitions, Difference, Plan, Settings};
-use crate::Error;
 use crate::topic_rules::covered_topics;
 
 /// The settings that hold the present and the wanted rules.

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use klamm_backlog::Error;
 use klamm_backlog::topics::{Reader, find_topic};
 use klamm_client::{AclOperation, Admin, Record};
 use serde_json::Value;
-
-use crate::Error;
 
 /// The topic of a registry, unless it is configured otherwise.
 pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::{ConfigResource, ErrorCode};
 use klamm_serdes::Client;
 use klamm_serdes::unstable::subject::beside;
@@ -13,7 +14,7 @@ use super::change::name_of;
 use super::rule_plan::RuleSettings;
 use super::schema_plan::are_same;
 use super::{Change, Cluster, Definitions, Options, Plan, Schemas, Settings, registry};
-use crate::{Error, Operation, retention, topic_rules};
+use crate::{retention, topic_rules};
 
 impl Plan {
     /// Reads the cluster, and returns the changes that lead to `want`. A change that the cluster would refuse is

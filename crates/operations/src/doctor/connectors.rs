@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Error;
 use tokio::time::timeout;
 
 use super::Severity::Warning;
 use super::{ANSWER_TIME_MAX, Finding, Patient, Report, end_of_options, word};
-use crate::Error;
 use crate::health::connector_statuses::{self, Facts, Status, Statuses, connector_of};
 
 const SHOWN_WARNINGS_MAX: usize = 3;

@@ -2,12 +2,13 @@
 //!
 //! A `Flaw` is a range of offsets that one replica lacks, or may lack. The replica is suspect until that is repaired.
 
+use klamm_backlog::Error;
+use klamm_backlog::time::shown_duration;
+
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, end_of_options, have, names};
-use crate::Error;
 use crate::copies::{self, Flaw, LoadFailure, Survey};
 use crate::health::Picture;
-use crate::time::shown_duration;
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let answers = copies::of_brokers(patient.admin).await?;

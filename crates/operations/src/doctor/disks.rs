@@ -6,6 +6,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::Error;
+use klamm_backlog::time::{format_time, now_ms, shown_duration};
 use klamm_client::LogDir;
 use klamm_client::schedule::INBOX_SUFFIX;
 
@@ -16,9 +18,8 @@ use super::{
 };
 use crate::health::rules;
 use crate::nodes::{self, Answers, Certificate, Condition, Disk};
-use crate::time::{format_time, now_ms, shown_duration};
+use crate::policies;
 use crate::units::shown_bytes;
-use crate::{Error, policies};
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;

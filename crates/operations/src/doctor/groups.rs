@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_backlog::Error;
+use klamm_backlog::offsets::{self, Offsets};
+use klamm_backlog::shares::PROTOCOL_TYPE as SHARE;
+use klamm_backlog::time::shown_duration;
 use klamm_client::{GroupDescription, OffsetSpec, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::Severity::{Notice, Warning};
 use super::{Finding, Patient, Report, end_of_options, names, shares, topic_option, word};
-use crate::Error;
 use crate::lag::{GroupLag, Position};
 use crate::nodes::{self, Event};
-use crate::offsets::{self, Offsets};
-use crate::shares::PROTOCOL_TYPE as SHARE;
-use crate::time::shown_duration;
 
 /// The time over which the nodes' events count.
 const RECENT_MS: i64 = 10 * 60_000;

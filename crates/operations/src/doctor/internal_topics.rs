@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::shares;
+
 use super::Severity::{Critical, Notice};
 use super::{Finding, Patient};
 use crate::definitions::Settings;
 use crate::health::Picture;
-use crate::shares;
 
 /// A topic that the brokers create when it is first needed.
 struct Internal {

@@ -35,6 +35,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_backlog::{Error, Operation, time};
 use klamm_client::unstable::kind_of_code;
 use klamm_client::{Admin, AdminError, ErrorCode, ErrorKind, LogDir, Quorum, RequestError};
 use tokio::time::timeout;
@@ -44,7 +45,6 @@ use crate::backups::{self, State};
 use crate::health::{self, Expectations, Picture};
 use crate::names::names;
 use crate::nodes::Answers;
-use crate::{Error, Operation, time};
 
 /// The time for one subject, in addition to [`Options::sample`].
 const EXAMINATION_TIME_MAX: Duration = Duration::from_secs(30);

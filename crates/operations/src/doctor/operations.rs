@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::time::shown_duration;
 use klamm_client::{LogDir, TopicPartition};
 use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
@@ -13,7 +14,6 @@ use super::{Finding, have, names, serving, topic_option};
 use crate::balance::modes;
 use crate::definitions::Settings;
 use crate::health::Picture;
-use crate::time::shown_duration;
 
 /// A large move at a usual throttle takes days, and is not reported.
 const MOVE_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;

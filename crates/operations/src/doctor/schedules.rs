@@ -3,14 +3,14 @@
 //! An inbox is a topic of records for later delivery. A scheduler reads them, keeps them as pending, and writes each to
 //! the target topic when it is due.
 
+use klamm_backlog::Error;
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::schedules::{self, Inbox, Schedule, State};
+use klamm_backlog::time::shown_duration;
 use klamm_client::{IsolationLevel, OffsetSpec, TopicPartition};
 
 use super::Severity::{Critical, Notice, Warning};
 use super::{Finding, Patient, Report, end_of_options, word};
-use crate::Error;
-use crate::offsets::look_up;
-use crate::schedules::{self, Inbox, Schedule, State};
-use crate::time::shown_duration;
 
 /// Older dead letters have been seen by now.
 const DEAD_LETTER_AGE_MS_MAX: i64 = 24 * 60 * 60 * 1000;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Error;
 use klamm_backlog::error::all;
 use klamm_client::{ConfigResource, Topic};
 use klamm_metadata::mirror_state::MIRROR_STATE;
@@ -13,7 +14,6 @@ use super::{
     Finding, Patient, Report, have, internal_topics, names, operations, serving, topic_option,
     version_dependent, wildcards,
 };
-use crate::Error;
 use crate::definitions::Settings;
 use crate::health::Picture;
 use crate::health::rules::has_too_few_voters;

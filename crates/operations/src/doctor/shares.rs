@@ -3,16 +3,16 @@
 //! A letter is the record that a partition's leader writes to the dead-letter topic when the group gives a record up.
 //! An unfinished record is ready for a member, running at one, waiting for its retry, or has an unwritten letter.
 
+use klamm_backlog::Error;
 use klamm_backlog::error::all;
+use klamm_backlog::schedules::Inbox;
+use klamm_backlog::shares::{self, Counts, States};
 use klamm_client::{Admin, ConfigResource, TopicPartition};
 
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, end_of_options, names, serving, topic_option, word};
-use crate::Error;
 use crate::definitions::Settings;
 use crate::lag::GroupLag;
-use crate::schedules::Inbox;
-use crate::shares::{self, Counts, States};
 
 const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const LOSSLESS: &str = "klamm.share.dead.letters.lossless";
@@ -277,7 +277,7 @@ fn group_option(id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shares::{PartitionState, Range, Standing};
+    use klamm_backlog::shares::{PartitionState, Range, Standing};
 
     fn settings(text: &str) -> Settings {
         let pairs = text

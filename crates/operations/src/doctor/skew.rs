@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Error;
 use klamm_client::LogDir;
 
 use super::Severity::{Notice, Warning};
 use super::{Finding, Patient, Report, end_of_options};
-use crate::Error;
 use crate::balance::{Measure, Options, Plan, Reason};
 use crate::units::shown_bytes;
 

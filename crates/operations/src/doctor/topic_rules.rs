@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::Error;
+
 use super::{Finding, Patient, Report, Severity, have};
-use crate::Error;
 use crate::names::names;
 use crate::topic_rules::{Survey, survey};
 

@@ -1,11 +1,11 @@
 //! Transactions that hold consumers back: those that no coordinator will end, and those that take long.
 
+use klamm_backlog::Error;
+use klamm_backlog::time::shown_duration;
 use klamm_client::{OpenTransaction, TransactionDescription, TransactionFilter};
 
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, end_of_options, names, word};
-use crate::Error;
-use crate::time::shown_duration;
 
 const CONSEQUENCE: &str =
     "Consumers with read_committed cannot read past its first record, and compaction stops there.";

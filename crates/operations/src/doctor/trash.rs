@@ -1,7 +1,8 @@
 //! Folders in the brokers' trash that stay until a person removes them.
 
+use klamm_backlog::Error;
+
 use super::{Finding, Patient, Report, Severity, have};
-use crate::Error;
 use crate::names::names;
 use crate::trash::{self, Trash};
 use crate::units::shown_bytes;

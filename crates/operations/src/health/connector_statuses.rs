@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_backlog::topics::Reader;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, CompactedLogError, Record, Topic};
 use serde::Deserialize;
 
 use crate::names::names;
-use crate::{Error, Operation};
 
 const KEY_START: &[u8] = b"status-";
 const TASK_KEY_START: &str = "status-task-";

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use klamm_backlog::Operation;
 use klamm_backlog::age::age_ms;
 use klamm_client::{Admin, Topic};
 
 use super::Position;
-use crate::Operation;
 
 const FETCHES_IN_FLIGHT_MAX: usize = 8;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
+use klamm_backlog::Operation;
+use klamm_backlog::offsets::GroupOffsets;
 use klamm_client::{Admin, GroupListing};
 
 use super::{Position, behind_ms, ends, position, total, with_times};
-use crate::Operation;
-use crate::offsets::GroupOffsets;
 
 const GROUPS_IN_FLIGHT_MAX: usize = 16;
 

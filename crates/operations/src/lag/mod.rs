@@ -5,13 +5,12 @@ mod groups;
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::offsets::{self, GroupOffsets, Offsets, Progress};
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, GroupDescription, OffsetSpec, TopicPartition};
 
 pub use self::age::with_times;
 pub use self::groups::GroupLag;
-pub use crate::offsets::Progress;
-use crate::offsets::{self, GroupOffsets, Offsets};
-use crate::{Error, Operation};
 
 /// A group's position in a partition.
 #[derive(Clone, Debug)]

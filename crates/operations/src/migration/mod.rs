@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation, shares};
 use klamm_client::{
     Admin, AdminError, ConfigResource, ConfigSource, ErrorCode, GroupListing, LogDir, Topic,
     TransactionFilter,
@@ -24,7 +25,6 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest};
 
 use crate::definitions::{Cluster, Definitions, Settings};
-use crate::{Error, Operation, shares};
 
 /// The topic in which a schema registry keeps its schemas.
 pub const SCHEMAS_TOPIC: &str = crate::definitions::unlisted::SCHEMAS_TOPIC;

@@ -1,10 +1,10 @@
 //! Takes a broker out of its cluster: plans the moves that empty it, and unregisters it once it has stopped.
 
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, ClusterDescription, TopicPartition};
 
 use super::{LOOK, Moves, UnderWay, between, settled};
 use crate::placement::{Assignment, Place, Places, load_of, place};
-use crate::{Error, Operation};
 
 /// Returns the moves after which the broker holds nothing, those under way included.
 ///

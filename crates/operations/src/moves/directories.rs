@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, LogDir, TopicPartition};
 
 use super::{LOOK, Progress, Watcher};
-use crate::{Error, Operation};
 
 /// Replicas of one broker, and a directory for each.
 pub type Places = BTreeMap<TopicPartition, String>;
@@ -42,7 +42,11 @@ pub fn check_directory(broker: i32, directories: &[LogDir], path: &str) -> Resul
         .iter()
         .map(|directory| directory.path.clone())
         .collect();
-    Err(Error::no_such_directory(broker, path.to_owned(), known))
+    Err(Error::NoSuchDirectory {
+        broker,
+        path: path.to_owned(),
+        known,
+    })
 }
 
 /// Moves replicas to these directories, and waits until they are there.
@@ -93,7 +97,10 @@ async fn wait(
         // the future replica takes over, so it takes two in a row.
         let is_idle = !is_copying(&directories, moving);
         if is_idle && was_idle {
-            return Err(Error::not_moved(broker, left));
+            return Err(Error::NotMoved {
+                broker,
+                count: left,
+            });
         }
         was_idle = is_idle;
 

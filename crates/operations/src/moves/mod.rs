@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, Outcomes, Reassignment, TopicPartition};
 
 pub use self::throttles::{remove_throttles, set_directory_throttle, set_throttle};
 use crate::placement::Assignment;
 use crate::shown::{self, Replicas};
-use crate::{Error, Operation};
 
 /// Partitions in one request; the controller refuses much larger ones.
 const BATCH: usize = 1_000;
@@ -184,7 +184,7 @@ pub fn carry_out<'a>(
         let ended = tokio::select! {
             biased;
             moved = moved => moved,
-            () = stop => Err(Error::stopped(throttle.is_some())),
+            () = stop => Err(Error::Stopped { was_throttled: throttle.is_some() }),
         };
 
         if throttle.is_some() {

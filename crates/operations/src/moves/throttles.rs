@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_backlog::error::all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ResourceType};
 
 use super::{Moves, brokers, topics};
-use crate::{Error, Operation};
 
 const RATES: [&str; 2] = [
     "leader.replication.throttled.rate",

@@ -9,7 +9,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use klamm_backlog::error::all;
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::schedules::{self, NewInbox};
+use klamm_backlog::shares::{self, Carried, Destination};
 use klamm_backlog::topics::{check_together, find_topic, partitions_of};
+use klamm_backlog::{Error, Operation};
 use klamm_client::unstable::{offers, try_creation};
 use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, IsolationLevel, NewPartitions,
@@ -22,10 +26,6 @@ use tokio::time::sleep;
 
 use super::Queue;
 use super::queue::{CLEANUP_POLICY, LETTER_TOPIC, Settings, own_settings};
-use crate::offsets::look_up;
-use crate::schedules::{self, NewInbox};
-use crate::shares::{self, Carried, Destination};
-use crate::{Error, Operation};
 
 const LOOK: Duration = Duration::from_millis(100);
 const LOOKS_MAX: u32 = 100;

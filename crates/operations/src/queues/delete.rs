@@ -8,16 +8,16 @@
 use std::time::Duration;
 
 use klamm_backlog::error::all;
+use klamm_backlog::schedules::{Inbox, count_schedulers, schedulers};
 use klamm_backlog::topics::find_topic;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use super::Queue;
 use super::describe::workers;
 use super::queue::own_settings;
-use crate::schedules::{Inbox, count_schedulers, schedulers};
 use crate::topic_rules::check_deletion;
-use crate::{Error, Operation};
 
 /// The client id of the schedulers in `klamm dev`. A user cannot stop one of them alone, so it stops by itself when
 /// its queue's topic is deleted.

@@ -6,14 +6,14 @@
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use klamm_backlog::age::age_ms;
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::schedules::{self, Schedule, State};
+use klamm_backlog::shares::{self, Counts, PartitionState, States};
 use klamm_backlog::topics::{find_topic, partitions_of};
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, AdminError, ErrorCode, IsolationLevel, OffsetSpec, Topic};
 
 use super::Queue;
-use crate::offsets::look_up;
-use crate::schedules::{self, Schedule, State};
-use crate::shares::{self, Counts, PartitionState, States};
-use crate::{Error, Operation};
 
 /// A queue at one moment.
 #[derive(Clone, Debug)]

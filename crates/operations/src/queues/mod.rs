@@ -6,7 +6,7 @@
 //! |---|---|
 //! | the topic and the share group | `NAME` |
 //! | the dead letters | `dlq.NAME` |
-//! | the [inbox](crate::schedules) for delayed jobs | `NAME.scheduled` |
+//! | the [inbox](klamm_backlog::schedules) for delayed jobs | `NAME.scheduled` |
 
 mod create;
 mod delete;
@@ -17,7 +17,6 @@ mod redrive;
 mod retry;
 
 pub use self::create::{NewQueue, create, grow};
-#[doc(hidden)]
 pub use self::delete::DEV_SCHEDULER_CLIENT_ID;
 pub use self::delete::Deletion;
 pub use self::describe::{Jobs, describe};

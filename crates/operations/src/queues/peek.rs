@@ -4,12 +4,12 @@
 //!
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
+use klamm_backlog::shares::{self, PartitionState, Standing, States};
 use klamm_backlog::topics::{Reader, find_topic};
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, Record, Topic};
 
 use super::Queue;
-use crate::shares::{self, PartitionState, Standing, States};
-use crate::{Error, Operation};
 
 /// The offsets of the first read of a partition. Each further one covers twice as many.
 const FIRST_WINDOW_OFFSETS: i64 = 16;

@@ -6,11 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_backlog::error::all;
+use klamm_backlog::schedules::Inbox;
 use klamm_backlog::topics::{TOPIC_NAME_BYTES_MAX, find_topic};
+use klamm_backlog::{Error, Operation, shares};
 use klamm_client::{Admin, ConfigResource, ConfigSource, Topic};
-
-use crate::schedules::Inbox;
-use crate::{Error, Operation, shares};
 
 /// Values by the name of their setting.
 pub(super) type Settings = BTreeMap<String, String>;

@@ -13,6 +13,7 @@ use std::ops::Range;
 use klamm_backlog::dead_letters::{self, CopySearch, FoundCopy, LetterId, SearchBounds};
 use klamm_backlog::error::all;
 use klamm_backlog::topics::{Reader, find_topic};
+use klamm_backlog::{Error, Operation};
 use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{
     Admin, ConfigResource, Header, Producer, ProducerRecord, Record, TopicPartition,
@@ -20,7 +21,6 @@ use klamm_client::{
 
 use super::Queue;
 use super::queue::own_settings;
-use crate::{Error, Operation};
 
 /// Both have the queue's name in its own letters.
 const OWNER_HEADERS: [&[u8]; 2] = [b"__dlq.errors.topic", b"__dlq.errors.group"];

@@ -2,11 +2,11 @@
 //!
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
+use klamm_backlog::Operation;
+use klamm_backlog::shares::{self, Standing};
 use klamm_client::Admin;
 
 use super::Queue;
-use crate::Operation;
-use crate::shares::{self, Standing};
 
 /// Has all jobs that wait for a retry delivered now, and returns their number. Their delivery counts stay.
 #[inline(never)]

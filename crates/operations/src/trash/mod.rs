@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, ErrorCode, Refusal, RequestError};
 use klamm_protocol::extensions::describe_trash_response::DescribedFolder;
 use klamm_protocol::extensions::{DescribeTrashRequest, DescribeTrashResponse, RemoveTrashRequest};
@@ -16,7 +17,6 @@ use klamm_protocol::{Request, Uuid};
 
 pub use self::undeletion::Undeletion;
 use crate::nodes::{Answer, Answers};
-use crate::{Error, Operation};
 
 /// A broker reads the size of each file, and must not hold up the answers of the others for longer.
 const LISTING_TIME_MAX: Duration = Duration::from_secs(10);

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_backlog::{Error, Operation};
 use klamm_client::{Admin, ErrorCode, RequestError};
 use klamm_protocol::Uuid;
 use klamm_protocol::extensions::hold_deleted_topic_response::HeldCopy;
@@ -28,7 +29,6 @@ use super::leaders::{Choice, choose};
 use super::{DeletedTopic, brokers, call, check};
 use crate::names::names;
 use crate::queues::Queue;
-use crate::{Error, Operation};
 
 /// How long a broker may need to learn of the deletion, or to load a coordinator.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(30);

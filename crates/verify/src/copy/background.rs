@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_backlog::time::now_ms;
 use klamm_connect_api::Error;
 use klamm_connect_api::unstable::{
     CopyConnectors, TableDifference, TableVerdict, VerdictsFuture, VerificationRequest,
 };
-use klamm_operations::time::now_ms;
 
 use super::{
     Access, ComparisonEvent, Damage, Finding, TargetComparison, TargetRequest, default_targets,

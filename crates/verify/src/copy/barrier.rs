@@ -10,14 +10,14 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::time::now_ms;
 use klamm_client::{
     Consumer, ConsumerConfig, Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition,
 };
 use klamm_connect_api::unstable::CopyConnectors;
 use klamm_connect_api::{Context, Error};
 use klamm_operations::databases::{DatabaseCopy, Role, Table, TableState};
-use klamm_operations::offsets::look_up;
-use klamm_operations::time::now_ms;
 use serde_json::Value;
 
 use super::find;

@@ -6,12 +6,12 @@
 use std::sync::mpsc as blocking;
 use std::time::Duration;
 
+use klamm_backlog::time::now_ms;
 use klamm_client::ConsumerConfig;
 use klamm_connect_api::config::Settings;
 use klamm_connect_api::unstable::{CopyConnectors, ReadAllowance};
 use klamm_connect_api::{Context, Error};
 use klamm_operations::databases::{DatabaseCopy, Role, Table};
-use klamm_operations::time::now_ms;
 use tokio::sync::mpsc;
 
 use super::barrier::Barrier;

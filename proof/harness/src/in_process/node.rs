@@ -14,9 +14,9 @@ use klamm_broker::{
 };
 use klamm_config::Listener;
 use klamm_config::load::{LoadedConfig, Options, load};
+use klamm_layout::store::RemoteStore;
 use klamm_log::disk::RealDisk;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
-use klamm_log::remote::RemoteStore;
 use klamm_net::{Network, TcpNetwork};
 use tempfile::TempDir;
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use klamm_broker::environment::{Environment, Executors, TaskThread};
 use klamm_broker::{StartError, WorkerThreads};
 use klamm_config::load::LoadedConfig;
-use klamm_log::remote::RemoteStore;
+use klamm_layout::store::RemoteStore;
 use tokio::sync::{oneshot, watch};
 
 use crate::waiting::until;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use klamm_log::{FileKind, file_name};
+use klamm_layout::names::{FileKind, file_name};
 
 use crate::journal::{Entry, Kind};
 

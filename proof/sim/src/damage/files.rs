@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use klamm_log::{FileKind, FolderKind, parse_file_name, parse_folder_name};
+use klamm_layout::names::{FileKind, FolderKind, parse_file_name, parse_folder_name};
 
 use crate::machine::Machine;
 use crate::names::UNCLEAN_TOPIC;

@@ -12,8 +12,8 @@ use std::ffi::OsStr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use klamm_layout::names::{TopicPartition, parse_folder_name};
 use klamm_log::bounds::SECTOR_BYTES;
-use klamm_log::{TopicPartition, parse_folder_name};
 
 use self::copies::Copies;
 pub(crate) use self::copies::checkpointed_high_watermark;

@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
+use klamm_layout::names::{FileKind, TopicPartition, parse_file_name};
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::disk::{self, Disk};
-use klamm_log::{FileKind, TopicPartition, parse_file_name};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::FetchResponse;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_log::remote::Bytes;
+use klamm_layout::store::Bytes;
 use klamm_protocol::extensions::RelayPointersResponse;
 use klamm_protocol::extensions::relay_pointers_response::RelayPointer;
 use klamm_protocol::{ApiKey, Records};

@@ -1,6 +1,6 @@
 //! Bugs of tiered storage.
 
-use klamm_log::remote::Bytes;
+use klamm_layout::store::Bytes;
 
 use super::{Plant, Plants};
 use crate::names::RELAY_FOLDER;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use klamm_broker::Observer;
 use klamm_client::{AlterConfig, ConfigChange, ConfigResource, Uuid};
-use klamm_log::remote::relay_folder;
+use klamm_layout::objects::relay_folder;
 
 use super::admin::Admin;
 use super::{TOPICS, Workload, eventually};

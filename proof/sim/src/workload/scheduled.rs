@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use klamm_backlog::schedules::{self, Inbox, NewInbox};
 use klamm_client::schedule::Schedule;
 use klamm_client::{
     AlterConfig, ConfigChange, ConfigResource, Consumer, Event, Producer, ProducerRecord, StartAt,
     TopicPartition,
 };
-use klamm_operations::schedules::{self, Inbox, NewInbox};
 use tokio::time::timeout;
 
 use super::admin::{Admin, all_done};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use klamm_broker::segment_objects;
 use klamm_client::{Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition, Uuid};
-use klamm_log::remote::{marker_key, partition_folder, relay_folder, segment_folder};
+use klamm_layout::objects::{marker_key, partition_folder, relay_folder, segment_folder};
 use klamm_replica::tier::{Catalog, METADATA_TOPIC, SegmentState};
 use tokio::time::{sleep, timeout};
 

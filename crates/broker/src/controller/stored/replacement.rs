@@ -5,10 +5,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use klamm_log::disk::{self, Disk};
-use klamm_log::{
-    FileKind, FolderKind, KEPT_SUFFIX, REASON_FILE, file_name, folder_name, parse_file_name,
+use klamm_layout::names::{
+    FileKind, FolderKind, KEPT_SUFFIX, file_name, folder_name, parse_file_name,
 };
+use klamm_log::REASON_FILE;
+use klamm_log::disk::{self, Disk};
 use klamm_metadata::snapshot::SnapshotId;
 
 use super::Survey;

@@ -8,8 +8,8 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use klamm_layout::names::{FileKind, KEPT_SUFFIX, parse_file_name};
 use klamm_log::disk::{Access, Disk};
-use klamm_log::{FileKind, KEPT_SUFFIX, parse_file_name};
 use klamm_metadata::ControlRecord;
 use klamm_metadata::log_batch::{BatchContents, decode_batch};
 use klamm_metadata::snapshot::SnapshotId;
@@ -426,9 +426,9 @@ impl Walk {
 
 #[cfg(test)]
 mod tests {
+    use klamm_layout::names::file_name;
     use klamm_log::disk::simulated::SimulatedDisk;
     use klamm_log::disk::{self, Disk};
-    use klamm_log::file_name;
     use klamm_metadata::log_batch::{encode_control_batch, encode_metadata_batch};
     use klamm_metadata::snapshot::{QuorumRecords, Snapshot};
     use klamm_metadata::{MetadataRecord, MetadataVersion};

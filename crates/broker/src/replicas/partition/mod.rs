@@ -49,7 +49,8 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use klamm_config::TopicConfig;
-use klamm_log::{Log, LogDirs, TopicPartition};
+use klamm_layout::names::TopicPartition;
+use klamm_log::{Log, LogDirs};
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::Uuid;
 

@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::RemoteConfig;
-use klamm_log::remote::{StoreError, relay_folder};
+use klamm_layout::objects::relay_folder;
+use klamm_layout::store::StoreError;
 use klamm_protocol::Uuid;
 use tokio::time::sleep;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker, ready};
 use std::time::Duration;
 
-use klamm_log::remote::{Bytes, RemoteStore};
+use klamm_layout::store::{Bytes, RemoteStore};
 use klamm_protocol::extensions::relay_pointers_response::RelayPointer;
 use klamm_protocol::extensions::{RelayPointersRequest, RelayPointersResponse};
 use klamm_replica::relay::{Breaker, NO_BEAT, Permit, section};

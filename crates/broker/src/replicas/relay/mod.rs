@@ -12,7 +12,7 @@ mod sending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use klamm_log::remote::RemoteStore;
+use klamm_layout::store::RemoteStore;
 use klamm_replica::relay::{Beats, News};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};

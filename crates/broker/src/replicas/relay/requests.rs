@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use klamm_log::remote::StoreReply;
+use klamm_layout::store::StoreReply;
 use parking_lot::Mutex;
 use tokio::time::{Timeout, timeout};
 

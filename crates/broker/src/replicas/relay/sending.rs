@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use klamm_log::remote::{Bytes, RemoteStore};
+use klamm_layout::store::{Bytes, RemoteStore};
 use klamm_replica::FetchKey;
 use klamm_replica::relay::{
     Backlog, Beats, Breaker, Gate, Permit, Pointer, ProducedBytes, Span, Way,

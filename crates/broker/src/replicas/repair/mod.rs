@@ -24,7 +24,8 @@ use std::sync::atomic::{
 };
 use std::time::Duration;
 
-use klamm_log::{DamageKind, DamagedRange, Hole, Inspected, Log, StorageError, TopicPartition};
+use klamm_layout::names::TopicPartition;
+use klamm_log::{DamageKind, DamagedRange, Hole, Inspected, Log, StorageError};
 use klamm_metadata::TopicIdPartition;
 use klamm_replica::Position;
 use parking_lot::Mutex;

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use klamm_invariants::Checker;
-use klamm_log::remote::Bytes;
+use klamm_layout::store::Bytes;
 use klamm_net::peer::Link;
 use klamm_net::{Backoff, BufferPool};
 use klamm_protocol::messages::FetchRequest;

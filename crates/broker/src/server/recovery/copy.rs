@@ -5,8 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
+use klamm_layout::names::{FolderKind, parse_folder_name};
+use klamm_log::MetaProperties;
 use klamm_log::disk::Disk;
-use klamm_log::{FolderKind, MetaProperties, parse_folder_name};
 use klamm_metadata::loader::MetadataLoader;
 use klamm_metadata::log_batch::{LogBatch, decode_batch};
 use klamm_metadata::snapshot::{QuorumRecords, Snapshot, SnapshotId};

@@ -1,9 +1,9 @@
 //! `klamm backup drill`: a restore into a node that lives only as long as the command.
 
+use klamm_backlog::time::shown_duration;
 use klamm_backup::{DrillError, DrillOutcome, Error, Moment, Plan};
 use klamm_embedded::Broker;
 use klamm_log::disk::{Disk, RealDisk};
-use klamm_operations::time::shown_duration;
 use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};
 

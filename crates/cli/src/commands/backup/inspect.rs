@@ -1,10 +1,10 @@
 //! `klamm backup verify`, `list`, `status`, `accept` and `retire`.
 
 use clap::Subcommand;
+use klamm_backlog::time::{format_time, now_ms};
 use klamm_backup::Point;
 use klamm_operations::backups::{self, State};
 use klamm_operations::doctor::word as shell_word;
-use klamm_operations::time::{format_time, now_ms};
 use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};
 

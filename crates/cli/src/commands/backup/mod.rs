@@ -9,9 +9,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use klamm_backlog::time::{ParseError, format_time, parse_duration};
 use klamm_backup::{BackupOptions, Key, Retention, Round, Selection, Store};
 use klamm_client::Admin;
-use klamm_operations::time::{ParseError, format_time, parse_duration};
 use klamm_operations::units::shown_bytes;
 use klamm_remote::StoreLocation;
 use klamm_text::providers::Providers;

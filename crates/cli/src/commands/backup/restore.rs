@@ -1,8 +1,8 @@
 //! `klamm restore`.
 
 use clap::Args;
+use klamm_backlog::time::format_time;
 use klamm_backup::{Moment, Plan, RestoreOptions, Step};
-use klamm_operations::time::format_time;
 use klamm_operations::units::shown_bytes;
 
 use super::{StoreOptions, progress, selection};

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Args;
-use klamm_operations::Error;
+use klamm_backlog::Error;
 use klamm_operations::balance::drain::Remainder;
 use klamm_operations::decommissioning::{Decommissioning, Objection, Progress};
 

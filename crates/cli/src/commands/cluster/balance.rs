@@ -152,7 +152,7 @@ impl Balance {
             .iter()
             .find(|id| plan.brokers.iter().all(|broker| broker.id != **id))
         {
-            return Err(klamm_operations::Error::NoSuchBroker(*id).into());
+            return Err(klamm_backlog::Error::NoSuchBroker(*id).into());
         }
 
         let mut output = Output::stdout();

@@ -1,9 +1,9 @@
 //! `klamm cluster events`.
 
 use clap::Args;
+use klamm_backlog::time::format_time;
 use klamm_operations::health::Picture;
 use klamm_operations::nodes::{self, Answer, Answers, Event};
-use klamm_operations::time::format_time;
 use serde_json::json;
 
 use crate::connection::Connection;

@@ -1,8 +1,8 @@
 //! `klamm connect list`, `describe` and `plugins`.
 
 use clap::Args;
+use klamm_backlog::tables::problem;
 use klamm_connect::config::Secrets;
-use klamm_operations::tables::problem;
 use serde_json::{Value, json};
 
 use super::api::{Api, cell, items};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::offsets::look_up;
 use klamm_client::{
     Admin, AutoOffsetReset, Consumer, ConsumerConfig, IsolationLevel, OffsetSpec, StartAt,
     TopicPartition,
 };
-use klamm_operations::offsets::look_up;
 use klamm_reader::{Boundary, Ranges, ScanError};
 
 use crate::commands::consume::position::Position;

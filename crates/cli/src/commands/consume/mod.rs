@@ -19,8 +19,8 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
+use klamm_backlog::time;
 use klamm_client::{Admin, Consumer, IsolationLevel, ShareConsumer, TopicPartition};
-use klamm_operations::time;
 use klamm_reader::Boundary;
 
 use crate::commands::consume::format::Format;

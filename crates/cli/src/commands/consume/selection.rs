@@ -1,8 +1,8 @@
 //! `--filter` and `--max-read`: which of the records that are read get printed or copied.
 
 use clap::Args;
+use klamm_backlog::time;
 use klamm_filter::{Census, Filter};
-use klamm_operations::time;
 
 use crate::commands::consume::record::ConsumedRecord;
 use crate::commands::consume::schema::DecodedRecord;

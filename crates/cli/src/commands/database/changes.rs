@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use klamm_backlog::time::now_ms;
 use klamm_client::Admin;
 use klamm_connect::config::{Settings, is_secret};
 use klamm_operations::databases::{
     CopyDefinition, DatabaseCopy, Engine, GENERATION, ID, Password, REBUILT, Role, TYPES,
 };
-use klamm_operations::time::now_ms;
 use klamm_text::encoding::read_file;
 use serde_json::json;
 

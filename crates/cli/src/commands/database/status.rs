@@ -3,8 +3,8 @@
 //! A copy is a source connector that captures a database, with the sink connectors that write its tables.
 
 use clap::Args;
+use klamm_backlog::time::{now_ms, shown_duration};
 use klamm_operations::databases::{DatabaseCopy, Status, TableState};
-use klamm_operations::time::{now_ms, shown_duration};
 use serde_json::{Value, json};
 
 use super::worker;

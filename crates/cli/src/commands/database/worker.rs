@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::tables::QUERY;
+use klamm_backlog::time::now_ms;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_operations::databases::{
     CONDITIONS, Connector, DatabaseCopy, GENERATION, REBUILT, RELEASE, STARTS, TYPES, Table,
     TableState,
 };
-use klamm_operations::offsets::look_up;
-use klamm_operations::tables::QUERY;
-use klamm_operations::time::now_ms;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

@@ -17,7 +17,7 @@ impl Dev {
     /// Returns the catalog's address and its server. `None` in a build without tables.
     pub(super) async fn start_catalog(&self) -> Result<Option<(String, ServerFuture)>, Failure> {
         let what = || "the Iceberg catalog (--catalog-port)".to_owned();
-        // Commands from before there was a catalog keep working if its port is taken.
+        // Most users need no catalog, so startup does not fail if its default port is taken.
         let wanted = self
             .catalog_port
             .unwrap_or(if self.port == 9092 { DEFAULT_PORT } else { 0 });

@@ -3,8 +3,8 @@
 //! Each group would wait for their sessions to expire: ten seconds for the registry and the worker, and 45 for a sink
 //! connector. The members of the user's own applications stay, since those may still run.
 
+use klamm_backlog::schedules::Inbox;
 use klamm_client::{Admin, AdminError, GroupDescription, GroupMember};
-use klamm_operations::schedules::Inbox;
 
 pub(super) async fn remove(admin: &Admin) {
     if let Err(error) = try_to_remove(admin).await {

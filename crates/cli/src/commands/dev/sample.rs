@@ -6,13 +6,13 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
+use klamm_backlog::time::now_ms;
 use klamm_broker::environment::{Random, SystemRandom};
 use klamm_client::{
     Consumer, ConsumerConfig, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord,
 };
 use klamm_connect::Worker;
 use klamm_connect::config::Settings;
-use klamm_operations::time::now_ms;
 use klamm_registry::{Client, Schema, SchemaType, Serializer};
 use serde_json::json;
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use klamm_backlog::schedules::{self, Inbox, NewInbox};
 use klamm_client::{Admin, AdminConfig};
 use klamm_operations::queues::{DEV_SCHEDULER_CLIENT_ID, Queue};
-use klamm_operations::schedules::{self, Inbox, NewInbox};
 use klamm_scheduler::Config;
 use tokio::sync::SetOnce;
 use tokio::time::{sleep, timeout};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use klamm_backlog::time::parse_duration;
 use klamm_operations::doctor::{self, Finding, Options, Report, Severity};
-use klamm_operations::time::parse_duration;
 use serde_json::{Value, json};
 
 use crate::commands::connect::Api;

@@ -1,8 +1,8 @@
 //! `klamm group delete-offsets`.
 
 use clap::Args;
+use klamm_backlog::offsets::GroupOffsets;
 use klamm_client::TopicPartition;
-use klamm_operations::offsets::GroupOffsets;
 
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use klamm_backlog::shares::{self, States};
+use klamm_backlog::time::now_ms;
 use klamm_client::{Admin, GroupDescription, GroupMember};
 use klamm_operations::lag::{self, Position};
-use klamm_operations::shares::{self, States};
-use klamm_operations::time::now_ms;
 use serde_json::{Value, json};
 
 use super::{seconds, share_records, shown_age};

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use clap::Args;
+use klamm_backlog::time::now_ms;
 use klamm_client::{Admin, GroupListing};
 use klamm_operations::lag::GroupLag;
-use klamm_operations::time::now_ms;
 use serde_json::{Value, json};
 
 use super::{seconds, shown_age};

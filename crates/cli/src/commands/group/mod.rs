@@ -9,7 +9,7 @@ mod reset_offsets;
 pub(super) mod share_records;
 
 use clap::Subcommand;
-use klamm_operations::time::shown_duration;
+use klamm_backlog::time::shown_duration;
 
 use crate::terminal::failure::Failure;
 

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use klamm_backlog::offsets::{GroupOffsets, Offsets};
+use klamm_backlog::time;
 use klamm_client::{Admin, TopicPartition};
-use klamm_operations::offsets::{GroupOffsets, Offsets};
 use klamm_operations::reset::{self, Reset, Target};
-use klamm_operations::time;
 use klamm_text::encoding;
 use serde_json::{Value, json};
 

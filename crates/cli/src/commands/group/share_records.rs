@@ -3,9 +3,9 @@
 //! A record is running while a member holds it, and waiting until its next delivery. It is unwritten if it was given up
 //! and is not in the dead-letter topic yet.
 
+use klamm_backlog::shares::{Counts, PartitionState, Range, Standing, States};
+use klamm_backlog::time::shown_duration;
 use klamm_client::TopicPartition;
-use klamm_operations::shares::{Counts, PartitionState, Range, Standing, States};
-use klamm_operations::time::shown_duration;
 use serde_json::{Value, json};
 
 use crate::terminal::failure::Failure;

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use klamm_layout::names::{FileKind, KEPT_SUFFIX, parse_file_name};
 use klamm_log::disk::{Access, Disk, RealDisk};
-use klamm_log::{FileKind, KEPT_SUFFIX, parse_file_name, verify};
+use klamm_log::verify;
 
 use crate::commands::log::findings::Report;
 use crate::commands::log::record_text::Contents;

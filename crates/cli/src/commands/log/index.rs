@@ -2,10 +2,10 @@
 
 use std::io;
 
+use klamm_backlog::time::format_time;
 use klamm_log::TimestampOffset;
 use klamm_log::disk::File;
 use klamm_log::dump::{read_offset_index, read_time_index, read_transaction_index};
-use klamm_operations::time::format_time;
 use serde_json::json;
 
 use crate::commands::log::findings::Report;

@@ -1,9 +1,9 @@
 //! Files of record batches: `.log` segments, and the metadata's `.checkpoint` snapshots.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use klamm_backlog::time::format_time;
 use klamm_log::disk::File;
 use klamm_log::dump::{BatchEntry, Batches, Headers, ScanError};
-use klamm_operations::time::format_time;
 use klamm_records::{
     AnyBatch, BatchHeader, Compression, DecompressLimits, NO_PRODUCER_ID, NO_SEQUENCE, Record,
     Records, TimestampType,

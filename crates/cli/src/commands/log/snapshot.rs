@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use klamm_backlog::time::format_time;
 use klamm_log::ProducerState;
 use klamm_log::disk::{RealDisk, read_file};
 use klamm_log::dump::read_snapshot;
-use klamm_operations::time::format_time;
 use serde_json::json;
 
 use crate::commands::log::findings::Report;

@@ -11,10 +11,10 @@ use klamm_broker::segment_objects;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
 use klamm_config::RemoteConfig;
 use klamm_config::load::{Options, load};
+use klamm_layout::objects::{parse_segment_folder, partition_folder};
+use klamm_layout::store::{RemoteStore, StoreError};
 use klamm_log::disk::{Disk, RealDisk};
-use klamm_log::remote::{
-    RemoteStore, SegmentReader, StoreError, parse_segment_folder, partition_folder,
-};
+use klamm_log::remote::SegmentReader;
 use klamm_metadata::TopicIdPartition;
 use klamm_operations::units::shown_bytes;
 use klamm_replica::tier::{Catalog, RemoteLog};
@@ -171,7 +171,7 @@ fn verify_below(report: &mut Report, folder: &Path) -> Result<usize, Failure> {
         .map_err(|error| unreadable(folder, &error))?;
     if entries
         .iter()
-        .any(|entry| klamm_log::parse_file_name(&entry.name).is_some())
+        .any(|entry| klamm_layout::names::parse_file_name(&entry.name).is_some())
     {
         report.file(folder)?;
         return verify_folder(report, folder).map(|()| 1);

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use klamm_exact::{Environment, Mirror};
 use klamm_mirror::Node;
-use klamm_mirror::exact::{Environment, Mirror};
 use tokio::task::{JoinSet, LocalSet};
 
 use super::FileOptions;

@@ -1,6 +1,6 @@
 //! The losses of a fail-over, as `promote` and `drill` print them.
 
-use klamm_mirror::exact::Report;
+use klamm_exact::Report;
 use serde_json::{Value, json};
 
 use super::status;

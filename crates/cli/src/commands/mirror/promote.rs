@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use klamm_mirror::exact::{Mirror, MirrorRole, Promotion, Report};
+use klamm_exact::{Mirror, MirrorRole, Promotion, Report};
 
 use super::FileOptions;
 use super::losses::{self, Tense};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use klamm_mirror::exact::{Mirror, Report};
-use klamm_mirror::{FlowStatus, GroupStatus, Observer, Skipped, TopicStatus};
-use klamm_operations::time::{format_time, now_ms};
+use klamm_backlog::time::{format_time, now_ms};
+use klamm_exact::{FlowStatus, GroupStatus, Mirror, Report, Skipped, TopicStatus};
+use klamm_mirror::Observer;
 use serde_json::{Value, json};
 
 use super::FileOptions;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use klamm_operations::time;
+use klamm_backlog::time;
 use serde_json::value::RawValue;
 
 use crate::commands::produce::record::{Header, NewRecord};

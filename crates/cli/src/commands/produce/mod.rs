@@ -16,8 +16,8 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
+use klamm_backlog::time;
 use klamm_client::{Producer, TransactionError};
-use klamm_operations::time;
 
 use crate::commands::produce::deliver::Deliverer;
 use crate::commands::produce::input::Delimiter;

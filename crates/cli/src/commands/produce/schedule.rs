@@ -4,10 +4,10 @@
 //! `orders` is `orders.scheduled`, but an inbox can have any name.
 
 use clap::Args;
+use klamm_backlog::schedules::{self, Inbox, NewInbox};
+use klamm_backlog::time;
 use klamm_client::Admin;
 use klamm_client::schedule::{DELAY_MS, DELIVER_AT, SCHEDULE_ID};
-use klamm_operations::schedules::{self, Inbox, NewInbox};
-use klamm_operations::time;
 
 use super::record::Header;
 use crate::terminal::failure::{Failure, note};

@@ -1,8 +1,8 @@
 //! `klamm queue delete`.
 
 use clap::Args;
+use klamm_backlog::time::now_ms;
 use klamm_operations::queues::{self, Deletion, Queue};
-use klamm_operations::time::now_ms;
 
 use super::describe::table;
 use crate::connection::Connection;

@@ -3,8 +3,8 @@
 //! A queue is a topic whose records, the jobs, a share group works off.
 
 use clap::Args;
+use klamm_backlog::time::{now_ms, shown_duration};
 use klamm_operations::queues::{self, Jobs, Queue};
-use klamm_operations::time::{now_ms, shown_duration};
 use serde_json::{Value, json};
 
 use crate::commands::group::share_records;

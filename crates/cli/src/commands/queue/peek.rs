@@ -2,9 +2,9 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
+use klamm_backlog::shares::Standing;
+use klamm_backlog::time::format_time;
 use klamm_operations::queues::{self, PeekedJob, Queue};
-use klamm_operations::shares::Standing;
-use klamm_operations::time::format_time;
 use klamm_reader::Content;
 use serde_json::{Value, json};
 

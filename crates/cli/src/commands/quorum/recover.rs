@@ -5,10 +5,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use klamm_backlog::time::format_time;
 use klamm_broker::{CopySummary, Recovery};
 use klamm_config::load::{LoadedConfig, Options, load};
 use klamm_node::process;
-use klamm_operations::time::format_time;
 
 use crate::commands::start::all_problems;
 use crate::terminal::failure::Failure;

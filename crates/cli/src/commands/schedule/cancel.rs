@@ -1,9 +1,9 @@
 //! `klamm schedule cancel`.
 
 use clap::{ArgGroup, Args};
+use klamm_backlog::schedules::{self, Cancellation, Cancelled, Position, Selection};
+use klamm_backlog::time::format_time;
 use klamm_client::Producer;
-use klamm_operations::schedules::{self, Cancellation, Cancelled, Position, Selection};
-use klamm_operations::time::format_time;
 
 use super::Queue;
 use crate::connection::Connection;

@@ -4,9 +4,9 @@
 //! the pending records in changelogs, and its group and transactional ids are named after the inbox.
 
 use clap::Args;
+use klamm_backlog::schedules::{self, Inbox, NewInbox};
 use klamm_client::AclFilter;
 use klamm_operations::doctor::word;
-use klamm_operations::schedules::{self, Inbox, NewInbox};
 
 use super::{Queue, command_for};
 use crate::connection::Connection;

@@ -4,8 +4,8 @@
 //! until the scheduler has stored it, and then pending until it is delivered.
 
 use clap::Args;
-use klamm_operations::schedules::{self, Inbox, Schedule, State};
-use klamm_operations::time::{format_time, now_ms, shown_duration};
+use klamm_backlog::schedules::{self, Inbox, Schedule, State};
+use klamm_backlog::time::{format_time, now_ms, shown_duration};
 use serde_json::{Value, json};
 
 use super::{Queue, command_for};

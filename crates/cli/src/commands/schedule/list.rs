@@ -3,8 +3,8 @@
 //! Delayed records are written to a topic called the inbox. They are pending once a scheduler has read and stored them.
 
 use clap::Args;
-use klamm_operations::schedules::{self, Pending, Selection};
-use klamm_operations::time::{format_time, now_ms};
+use klamm_backlog::schedules::{self, Pending, Selection};
+use klamm_backlog::time::{format_time, now_ms};
 use serde_json::{Value, json};
 
 use super::Queue;

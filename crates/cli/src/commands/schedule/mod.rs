@@ -7,7 +7,7 @@ mod list;
 mod run;
 
 use clap::{Args, Subcommand};
-use klamm_operations::schedules::Inbox;
+use klamm_backlog::schedules::Inbox;
 
 use crate::runtime::noting_delay;
 use crate::terminal::failure::Failure;

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use klamm_backlog::schedules::{self, NewInbox};
 use klamm_client::{Admin, AdminConfig};
-use klamm_operations::schedules::{self, NewInbox};
 use klamm_scheduler::{Config, Error};
 use klamm_text::endpoint::HostPort;
 use tokio::net::TcpListener;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use klamm_registry::unstable::Parsed;
 use klamm_registry::{Client, Schema};
+use klamm_serdes::unstable::Parsed;
 use serde_json::{Value, json};
 
 use super::differences::{self, Difference};

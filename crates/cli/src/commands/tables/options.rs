@@ -6,9 +6,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use klamm_backlog::tables::CONNECTOR_CLASS;
 use klamm_connect::config::Settings;
 use klamm_iceberg::unstable::{DEFAULT_TABLE, cleanup_policy, partition_count};
-use klamm_operations::tables::CONNECTOR_CLASS;
 use klamm_text::{encoding, properties};
 
 use super::detect::{self, Format};

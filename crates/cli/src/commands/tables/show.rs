@@ -3,10 +3,10 @@
 //! A `Sink` is an Iceberg table's status with the settings of the connector that writes it. A topic may have several.
 
 use clap::Args;
+use klamm_backlog::tables::Table;
+use klamm_backlog::time::{format_time, now_ms, shown_duration};
 use klamm_http::exposition::{Kind, Page};
 use klamm_iceberg::unstable::{Error, Sink, Sinks};
-use klamm_operations::tables::Table;
-use klamm_operations::time::{format_time, now_ms, shown_duration};
 use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};
 

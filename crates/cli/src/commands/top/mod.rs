@@ -7,9 +7,9 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
+use klamm_backlog::time::parse_duration;
 use klamm_client::Admin;
 use klamm_operations::activity::{Activity, Sample};
-use klamm_operations::time::parse_duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use klamm_backlog::offsets::look_up;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::offsets::look_up;
 use serde_json::{Value, json};
 
 use crate::commands::topic::partitions_of;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use klamm_backlog::time::format_time;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::time::format_time;
 use serde_json::{Value, json};
 
 use crate::commands::topic::named_partitions;

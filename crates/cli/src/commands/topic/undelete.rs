@@ -1,8 +1,8 @@
 //! `klamm topic undelete`.
 
 use clap::Args;
+use klamm_backlog::time::format_time;
 use klamm_client::Admin;
-use klamm_operations::time::format_time;
 use klamm_operations::trash::{self, DeletedTopic, Undeletion};
 
 use crate::commands::trash::known_trash;

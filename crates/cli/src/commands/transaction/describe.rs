@@ -1,8 +1,8 @@
 //! `klamm transaction describe`.
 
 use clap::Args;
+use klamm_backlog::time;
 use klamm_client::TransactionDescription;
-use klamm_operations::time;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;

@@ -1,9 +1,9 @@
 //! `klamm transaction find-hanging`.
 
 use clap::Args;
+use klamm_backlog::time;
 use klamm_client::OpenTransaction;
 use klamm_operations::hanging;
-use klamm_operations::time;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;

@@ -1,8 +1,8 @@
 //! `klamm transaction list`.
 
 use clap::Args;
+use klamm_backlog::time::parse_duration;
 use klamm_client::{TransactionFilter, TransactionListing};
-use klamm_operations::time::parse_duration;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;

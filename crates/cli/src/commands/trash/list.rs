@@ -3,7 +3,7 @@
 //! A broker's trash has the partition folders that it has set aside instead of erasing them.
 
 use clap::Args;
-use klamm_operations::time::{format_time, now_ms, shown_duration};
+use klamm_backlog::time::{format_time, now_ms, shown_duration};
 use klamm_operations::trash::{self, DeletedTopic, Folder};
 use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use klamm_backlog::Error;
 use klamm_client::{Admin, AdminError, Outcomes, TopicPartition};
+use klamm_operations::moves;
 use klamm_operations::moves::UnderWay;
 use klamm_operations::placement::Assignment;
-use klamm_operations::{Error, moves};
 
 use super::stop::Stop;
 use super::{PLAN, directories, plural, replicas};

@@ -1,8 +1,9 @@
 //! `--generate`: proposes to spread topics over some brokers, and changes nothing.
 
+use klamm_backlog::Error;
 use klamm_client::Admin;
+use klamm_operations::moves;
 use klamm_operations::placement::{Place, Places, spread};
-use klamm_operations::{Error, moves};
 
 use super::{TOPICS, replicas};
 use crate::commands::partition::reassign::plan::Directories;

@@ -4,12 +4,12 @@
 //! that writes it, so `Role::Source` stands for the topics.
 
 use futures_util::future::BoxFuture;
+use klamm_backlog::tables::QUERY;
 use klamm_client::ConsumerConfig;
 use klamm_connect::Error;
 use klamm_connect::config::{HIDDEN, Settings};
 use klamm_connect::unstable::CopyConnectors;
 use klamm_operations::databases::{DatabaseCopy, Role, Table};
-use klamm_operations::tables::QUERY;
 use klamm_verify::{
     Access, ComparisonEvent, Finding, Login, TableName, TargetComparison, TargetRequest,
 };

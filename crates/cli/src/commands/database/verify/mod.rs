@@ -10,8 +10,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use klamm_backlog::time;
 use klamm_operations::databases::{DatabaseCopy, Password, Role};
-use klamm_operations::time;
 use klamm_verify::{Finding, Login, Options, Verdict, default_targets};
 
 use super::{changes, worker};
