@@ -117,9 +117,10 @@ fn connect(ranked: &mut [RankedNode<'_>], parent: usize, child: usize) {
 
 /// Adds to the size of a node and of all nodes above it.
 fn grow(ranked: &mut [RankedNode<'_>], i: usize, by: usize) {
-    ranked[i].size += by;
-    for parent in ranked[i].predecessors.items() {
-        grow(ranked, parent, by);
+    let mut pending = vec![i];
+    while let Some(node) = pending.pop() {
+        ranked[node].size += by;
+        pending.extend(ranked[node].predecessors.items());
     }
 }
 

@@ -9,6 +9,8 @@ mod kinds;
 mod optimize;
 mod write;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 pub(crate) use self::kinds::{
     Connection, GlobalTable, Kind, ProcessorSpec, Repartition, SourceSpec, StreamJoin, TableJoin,
     TableSource,
@@ -59,9 +61,9 @@ pub(crate) struct Graph {
     /// Repartition nodes below each operator that changes keys: candidates for sharing a topic.
     key_changers: Vec<(GraphId, Vec<GraphId>)>,
     merges: Vec<GraphId>,
-    pub copartitioned: Vec<std::collections::BTreeSet<String>>,
+    pub copartitioned: Vec<BTreeSet<String>>,
     /// The source that stands for each later one of the same topics.
-    merged_sources: std::collections::BTreeMap<String, String>,
+    merged_sources: BTreeMap<String, String>,
     /// Topics of foreign-key joins; repartition topics have nodes of their own.
     pub internal_topics: Vec<String>,
     /// Names of stores and topics that the user has not chosen.
@@ -90,7 +92,7 @@ impl Graph {
             key_changers: Vec::new(),
             merges: Vec::new(),
             copartitioned: Vec::new(),
-            merged_sources: std::collections::BTreeMap::new(),
+            merged_sources: BTreeMap::new(),
             internal_topics: Vec::new(),
             generated_names: Vec::new(),
             has_async_calls: false,
@@ -211,35 +213,46 @@ impl Graph {
 
     /// Returns the first match among the operator and all above it, depth first.
     fn find_above(&self, id: GraphId, matches: &dyn Fn(GraphId) -> bool) -> Option<GraphId> {
-        if matches(id) {
-            return Some(id);
-        }
-        self.nodes[id]
-            .parents
-            .iter()
-            .find_map(|&parent| self.find_above(parent, matches))
+        self.path_ends(id, matches).find(|&end| matches(end))
+    }
+
+    /// Follows all paths from an operator upwards, depth first, and returns where they end: at the first
+    /// match, or at a node without parents. It does not recurse, since a chain may have thousands of operators.
+    fn path_ends(
+        &self,
+        id: GraphId,
+        matches: impl Fn(GraphId) -> bool,
+    ) -> impl Iterator<Item = GraphId> {
+        let mut seen = BTreeSet::new();
+        let mut pending = vec![id];
+        std::iter::from_fn(move || {
+            loop {
+                let node = pending.pop()?;
+                if !seen.insert(node) {
+                    continue;
+                }
+                let parents = &self.nodes[node].parents;
+                if parents.is_empty() || matches(node) {
+                    return Some(node);
+                }
+                pending.extend(parents.iter().rev());
+            }
+        })
     }
 
     /// Returns how long results of the windows above can still change; `None` if there are no
     /// windows.
     pub(crate) fn window_grace_ms(&self, id: GraphId) -> Option<i64> {
-        let node = &self.nodes[id];
-        if node.traits.grace_ms.is_some() {
-            return node.traits.grace_ms;
-        }
-        let graces: Option<Vec<_>> = node
-            .parents
-            .iter()
-            .map(|&parent| self.window_grace_ms(parent))
-            .collect();
+        let grace_ms = |node: GraphId| self.nodes[node].traits.grace_ms;
+        let ends = self.path_ends(id, |node| grace_ms(node).is_some());
+        let graces: Option<Vec<_>> = ends.map(grace_ms).collect();
         graces?.into_iter().max()
     }
 
     fn is_versioned(&self, id: GraphId) -> bool {
-        self.nodes[id]
-            .traits
-            .versioned
-            .unwrap_or_else(|| self.is_versioned_above(id))
+        let versioned = |node: GraphId| self.nodes[node].traits.versioned;
+        self.path_ends(id, |node| versioned(node).is_some())
+            .all(|end| versioned(end) == Some(true))
     }
 
     fn is_versioned_above(&self, id: GraphId) -> bool {

@@ -65,26 +65,19 @@ impl Graph {
     /// Finds the repartition topics below which a join wants records without keys; all others drop
     /// them.
     fn find_null_key_joins(&mut self) {
-        let mut wanted = BTreeSet::new();
-        self.visit(ROOT, &mut BTreeSet::new(), &mut wanted);
-        for id in wanted {
-            if let Kind::Repartition(repartition) = &mut self.nodes[id].kind {
+        let joins = self.nodes.iter().filter(|node| node.traits.joins_null_keys);
+        let mut pending = Vec::from_iter(joins.flat_map(|join| join.parents.iter().copied()));
+        let mut seen = BTreeSet::new();
+        while let Some(id) = pending.pop() {
+            if !seen.insert(id) {
+                continue;
+            }
+            let node = &mut self.nodes[id];
+            pending.extend(&node.parents);
+            if let Kind::Repartition(repartition) = &mut node.kind {
                 repartition.keeps_null_keys = true;
             }
         }
-    }
-
-    fn visit(&self, id: GraphId, visited: &mut BTreeSet<GraphId>, wanted: &mut BTreeSet<GraphId>) {
-        if visited.contains(&id) {
-            return;
-        }
-        for &child in &self.nodes[id].children {
-            self.visit(child, visited, wanted);
-            if self.nodes[child].traits.joins_null_keys || wanted.contains(&child) {
-                wanted.insert(id);
-            }
-        }
-        visited.insert(id);
     }
 
     /// A stream that is joined with itself needs one store, not two.

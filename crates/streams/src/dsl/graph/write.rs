@@ -62,16 +62,14 @@ impl Graph {
 
     fn enable_versioned_semantics(&self) -> Result<(), TopologyError> {
         for (id, node) in self.nodes.iter().enumerate() {
-            for &parent in node
-                .parents
-                .iter()
-                .filter(|&&parent| self.is_versioned(parent))
-            {
-                let name = &self.nodes[parent].name;
-                for (wanted, switch) in &node.traits.versioned_semantics {
-                    if wanted.as_ref().is_none_or(|wanted| wanted == name) {
-                        switch.set();
-                    }
+            for (wanted, switch) in &node.traits.versioned_semantics {
+                let is_wanted = |parent: GraphId| {
+                    let name = &self.nodes[parent].name;
+                    wanted.as_ref().is_none_or(|wanted| wanted == name)
+                };
+                let mut parents = node.parents.iter();
+                if parents.any(|&parent| is_wanted(parent) && self.is_versioned(parent)) {
+                    switch.set();
                 }
             }
 
