@@ -261,6 +261,25 @@ impl TaskGraph {
         }
     }
 
+    /// Returns whether an operator downstream of this one is on the call stack.
+    pub(crate) fn has_running_descendant(&self, node: usize) -> bool {
+        let mut is_seen = vec![false; self.nodes.len()];
+        let mut pending = vec![node];
+        while let Some(parent) = pending.pop() {
+            let slot = &self.nodes[parent];
+            for &child in slot.children.iter().chain(&slot.late_child) {
+                // An operator's own cell is borrowed for as long as it runs.
+                if self.nodes[child].node.try_borrow_mut().is_err() {
+                    return true;
+                }
+                if !std::mem::replace(&mut is_seen[child], true) {
+                    pending.push(child);
+                }
+            }
+        }
+        false
+    }
+
     /// Returns an error that ends the task without a handler being asked.
     pub(crate) fn fatal(&self, node: usize, source: Source, cause: BoxError) -> ProcessError {
         ProcessError::fatal(TaskError {

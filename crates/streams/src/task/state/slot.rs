@@ -409,10 +409,19 @@ impl StoreSlot {
         let index = known.unwrap_or_else(|| self.held_back.borrow_mut().insert(key, old));
         self.held_back.borrow_mut().update(index, row, context);
 
-        if self.held_back.borrow().weight > self.cache_size_max {
+        if self.held_back.borrow().weight > self.cache_size_max && self.can_flush(context.graph) {
             self.flush(context.graph)?;
         }
         Ok(())
+    }
+
+    /// Returns false while an operator downstream of the store is running, such as a processor that writes
+    /// to its upstream table. A flush would call it again, so the changes wait for the thread's next flush.
+    fn can_flush(&self, graph: &TaskGraph) -> bool {
+        let listener = self.listener.borrow();
+        listener
+            .as_ref()
+            .is_none_or(|(node, _)| !graph.has_running_descendant(*node))
     }
 
     fn write_row(
