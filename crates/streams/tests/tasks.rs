@@ -8,7 +8,7 @@ use klamm_streams::{
     JoinWindows, KStream, Materialized, MockProcessorContext, ProcessResult, Processor,
     ProcessorContext, Produced, PunctuationId, PunctuationType, Record, SessionWindows,
     SharedSerde, SlidingWindows, StoreBuilder, StreamsBuilder, StreamsConfig, TestRecord,
-    TimeWindows, TopologyError, TopologyTestDriver, Windowed,
+    TimeWindows, TopologyError, TopologyTestDriver, Windowed, unnamed, with_stores,
 };
 
 #[test]
@@ -187,6 +187,175 @@ fn a_subscription_goes_to_the_partition_that_the_other_table_names() -> Result<(
     );
     assert!(partitions_of_outputs(&builder, StreamsConfig::new("app", ""))?.contains(&Some(7)));
     Ok(())
+}
+
+/// Forwards its last record from a punctuation.
+#[derive(Default)]
+struct Postpone(Option<TestRecord<String, String>>);
+
+impl FixedKeyProcessor<String, String> for Postpone {
+    type Value = String;
+
+    fn process(
+        &mut self,
+        record: Record<'_, String, String>,
+        context: &FixedKeyContext<'_, String, String>,
+    ) -> ProcessResult {
+        let row = record.key.zip(record.value);
+        self.0 = row.map(|(key, value)| TestRecord::new(key.clone(), value.clone(), 0));
+        context
+            .processor()
+            .schedule(Duration::from_secs(1), PunctuationType::WallClockTime);
+        Ok(())
+    }
+
+    fn punctuate(
+        &mut self,
+        _: PunctuationId,
+        _: i64,
+        context: &ProcessorContext<'_, String, String>,
+    ) -> ProcessResult {
+        let record = self.0.take();
+        record.map_or(Ok(()), |record| context.forward(record.as_record()))
+    }
+}
+
+/// Joins orders, whose values are foreign keys, with the customer `ada`. Topics have two partitions.
+fn driver_of_orders(
+    reshape: fn(KStream<String, String>) -> KStream<String, String>,
+) -> Result<TopologyTestDriver, BoxError> {
+    let builder = StreamsBuilder::new();
+    let customers = builder.table::<String, String>("customers");
+    reshape(builder.stream("orders"))
+        .to_table(unnamed())
+        .join_by(
+            &customers,
+            |_, customer| Some(customer.clone()),
+            |_, city| city.clone(),
+        )
+        .to_stream()
+        .to("out");
+
+    let config = StreamsConfig::new("app", "");
+    let mut driver = TopologyTestDriver::with_partitions(&builder.build()?, config, 2, 0)?;
+    let customer = TestRecord::new("ada".to_owned(), "London".to_owned(), 0);
+    driver.pipe("customers", customer)?;
+    Ok(driver)
+}
+
+fn cities(driver: &mut TopologyTestDriver) -> Result<Vec<Option<String>>, BoxError> {
+    let results = driver.read::<String, String>("out")?;
+    Ok(results.into_iter().map(|record| record.value).collect())
+}
+
+#[test]
+fn a_row_from_a_punctuation_is_joined_by_its_foreign_key() -> Result<(), BoxError> {
+    // One of the two partitions is not the one that the key's hash selects.
+    for partition in 0..2 {
+        let mut driver = driver_of_orders(|orders| orders.process_values(Postpone::default))?;
+        let order = TestRecord::new("tea".to_owned(), "ada".to_owned(), 0);
+        driver.pipe_to("orders", partition, order)?;
+        driver.advance_wall_clock(1000)?;
+        assert_eq!(cities(&mut driver)?, [Some("London".to_owned())]);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_subscription_with_an_invalid_partition_is_answered_by_its_key() -> Result<(), BoxError> {
+    for partition in [-1_i32, 2] {
+        let mut driver = driver_of_orders(|orders| orders)?;
+        let order = TestRecord::new("tea".to_owned(), "ada".to_owned(), 0);
+        driver.pipe("orders", order)?;
+        let subscription = driver
+            .take_produced()
+            .into_iter()
+            .find(|record| record.topic.contains("SUBSCRIPTION-REGISTRATION"))
+            .unwrap();
+
+        // A subscription ends with the partition of its subscriber.
+        let mut value = subscription.value.unwrap();
+        *value.last_chunk_mut().unwrap() = partition.to_be_bytes();
+        let invalid = TestRecord::new("ada".to_owned(), value, 0);
+        driver.pipe(&subscription.topic, invalid)?;
+        assert_eq!(cities(&mut driver)?, [Some("London".to_owned())]);
+
+        // The stored subscription has that partition too.
+        let moved = TestRecord::new("ada".to_owned(), "Paris".to_owned(), 0);
+        driver.pipe("customers", moved)?;
+        assert_eq!(cities(&mut driver)?, [Some("Paris".to_owned())]);
+    }
+    Ok(())
+}
+
+/// Forwards each count, and then deletes it from the store `counts`.
+struct ResetCount;
+
+impl FixedKeyProcessor<String, i64> for ResetCount {
+    type Value = i64;
+
+    fn process(
+        &mut self,
+        record: Record<'_, String, i64>,
+        context: &FixedKeyContext<'_, String, i64>,
+    ) -> ProcessResult {
+        context.forward(record.value)?;
+        if let (Some(key), Some(_)) = (record.key, record.value) {
+            let store = context.processor().key_value_store::<_, i64>("counts")?;
+            store.delete(key)?;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_processor_may_write_to_the_full_cache_of_an_upstream_table() -> Result<(), BoxError> {
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in")
+        .group_by_key()
+        .count("counts")
+        .to_stream()
+        .process_values(with_stores(|| ResetCount, [], &["counts"]))
+        .to("out");
+    let mut config = StreamsConfig::new("app", "");
+    config.cache_size_max = 1;
+    let mut driver = TopologyTestDriver::new(&builder.build()?, config)?;
+
+    for _ in 0..2 {
+        driver.pipe("in", TestRecord::new("a".to_owned(), String::new(), 0))?;
+        let results = driver.read::<String, i64>("out")?;
+        let counts = Vec::from_iter(results.iter().map(|record| record.value));
+        assert_eq!(counts, [Some(1), None]);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_long_chain_of_operators_is_built_on_a_small_stack() {
+    const FILTERS: usize = 2000;
+    let describe = || {
+        let builder = StreamsBuilder::new();
+        let mut stream = builder.stream::<String, String>("in");
+        for _ in 0..FILTERS {
+            stream = stream.filter(|_, _| true);
+        }
+        // A table join asks whether anything upstream is versioned.
+        let other = builder.table::<String, String>("other");
+        stream.to_table(unnamed()).join_by(
+            &other,
+            |key, _| Some(key.clone()),
+            |_, row| row.clone(),
+        );
+        builder.build().unwrap().describe().to_string()
+    };
+
+    let thread = std::thread::Builder::new().stack_size(96 << 10);
+    let description = thread.spawn(describe).unwrap().join().unwrap();
+    assert_eq!(
+        description.matches("Processor: KSTREAM-FILTER-").count(),
+        FILTERS
+    );
 }
 
 #[test]

@@ -230,8 +230,12 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             &*names.response_sink,
             &*names.response_source,
         );
-        let to_asker: PartitionFn<K, Response<V2>> =
-            Arc::new(|record, _| record.value.and_then(|response| response.partition));
+        // Kafka 4.4 and Klamm 0.4 store partition -1 for a row from a punctuation. The key's hash selects the
+        // partition in place of an invalid one, since the task would otherwise fail on that record at every start.
+        let to_asker: PartitionFn<K, Response<V2>> = Arc::new(|record, count| {
+            let partition = record.value?.partition?;
+            (0..count).contains(&partition).then_some(partition)
+        });
         let parents = [answered.id, announced.id];
         let responded = add_topic(
             &answered,

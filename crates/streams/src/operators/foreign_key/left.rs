@@ -49,7 +49,8 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Subscribe<K, V, F> {
         (key, hash): (&K, &Hash),
         (foreign_key, instruction): (Option<&F>, Instruction),
     ) -> ProcessResult {
-        let partition = Some(context.graph.source.borrow().partition);
+        // The row is in this task's partition. A row from a punctuation has no input record to name one.
+        let partition = Some(context.graph.id.partition);
         let subscription = Subscription {
             hash: *hash,
             instruction,
