@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use klamm_client::{
     FeatureUpgrade, NewPartitions, NewTopic, Producer, ProducerConfig, ProducerRecord,
     TopicPartition,
@@ -12,8 +13,9 @@ use klamm_client::{
 use klamm_embedded::Cluster;
 use klamm_harness::waiting::{PATIENCE, becomes, until_async};
 use klamm_streams::{
-    Consumed, ProcessError, ProcessResult, Processor, ProcessorContext, PunctuationId,
-    PunctuationType, Record, State, Streams, StreamsBuilder, StreamsConfig, TimeWindows, Topology,
+    Consumed, FailureResponse, ProcessError, ProcessResult, Processor, ProcessorContext,
+    PunctuationId, PunctuationType, Record, State, Streams, StreamsBuilder, StreamsConfig,
+    TimeWindows, Topology,
 };
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
@@ -566,5 +568,41 @@ async fn an_instance_is_not_ready_without_threads() -> Outcome {
             .wait_for(|state| *state == State::Running),
     )
     .await??;
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn a_thread_that_fails_while_it_is_removed_leaves_its_instance_running() -> Outcome {
+    let stage = Stage::new().await?;
+    let hold = Arc::new(Hold::default());
+    let mut config = stage.config(&[])?;
+    let handler_hold = hold.clone();
+    config.set_failure_handler(move |_| {
+        let _ = handler_hold.has_begun.set(());
+        while !handler_hold.may_end.initialized() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        FailureResponse::ReplaceThread
+    });
+    let processor_hold = hold.clone();
+    let fails_once = topology(|lines| {
+        lines
+            .peek(move |_, _| assert!(processor_hold.has_begun.initialized(), "the first attempt"))
+            .to("out")
+    });
+    let streams = Streams::start(fails_once, config).await?;
+    stage.send("in", "key", "tea").await?;
+    timeout(PATIENCE, hold.has_begun.wait()).await?;
+
+    // The first poll tells the thread to stop, while its failure handler is still running.
+    let mut removal = Box::pin(streams.remove_thread());
+    let early = (&mut removal).now_or_never();
+    hold.may_end.set(())?;
+    assert_eq!(early, None);
+    timeout(PATIENCE, removal).await?;
+    assert_eq!(streams.state(), State::Rebalancing);
+
+    streams.add_thread();
+    assert_eq!(stage.next(&streams).await?.as_deref(), Some("tea"));
     Ok(streams.close().await?)
 }

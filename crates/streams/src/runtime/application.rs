@@ -79,8 +79,8 @@ pub(super) struct Board {
     pub counts: Arc<PartitionCounts>,
     pub failed_threads: u64,
     pub error: Option<StreamsError>,
+    pub is_closing: bool,
     has_failed: bool,
-    is_closing: bool,
 }
 
 pub(super) struct ThreadLink {

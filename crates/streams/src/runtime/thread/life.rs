@@ -119,8 +119,14 @@ impl Life<'_> {
                 let _ = timeout(FAREWELL_PATIENCE, leaving).await;
             }
 
-            if response != Some(FailureResponse::ReplaceThread) || self.stopping.initialized() {
+            if response != Some(FailureResponse::ReplaceThread) {
                 return result;
+            }
+            if self.stopping.initialized() {
+                // A thread that is being removed gets no replacement. Its error would end the instance,
+                // against the handler's choice, so only an instance that is closing anyway gets it.
+                let is_closing = self.application.read(|board| board.is_closing);
+                return if is_closing { result } else { Ok(()) };
             }
             sleep(RETRY_PAUSE).await;
         }
