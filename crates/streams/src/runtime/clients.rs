@@ -46,6 +46,11 @@ impl StreamsConfig {
             let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
             if starts(WITHOUT_EFFECT) {
                 tracing::warn!(setting = name, "this setting has no effect");
+            } else if self.overrides(name, value) {
+                tracing::warn!(
+                    setting = name,
+                    "this setting is ignored, because Streams sets it itself"
+                );
             } else if !starts(PREFIXES) && !ConsumerConfig::names().contains(&name.as_str()) {
                 ProducerConfig::default().set(name, value)?;
             }
@@ -66,6 +71,21 @@ impl StreamsConfig {
             });
         }
         producer.validate()
+    }
+
+    /// Returns whether `consumer` or `producer` replaces this value of the application.
+    fn overrides(&self, name: &str, value: &str) -> bool {
+        let unprefixed = PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix));
+        let differs_from = |needed: &str| !value.trim().eq_ignore_ascii_case(needed);
+        match unprefixed.unwrap_or(name) {
+            "client.id" | "group.id" | "transactional.id" | "enable.follower.eof" => true,
+            "enable.auto.commit" | "allow.auto.create.topics" => differs_from("false"),
+            "enable.partition.eof" => differs_from("true"),
+            "isolation.level" => self.is_exactly_once() && differs_from("read_committed"),
+            // The consumers join no consumer group.
+            "partition.assignment.strategy" => true,
+            _ => false,
+        }
     }
 
     /// `None` without exactly-once.
@@ -184,5 +204,30 @@ impl StreamsConfig {
         config.client.client_id = format!("{thread}-producer");
         config.transactional_id = self.is_exactly_once().then(|| transactional_id.to_owned());
         Ok(config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_values_that_are_replaced_count_as_overridden() {
+        let mut config = StreamsConfig::new("app", "localhost:9092");
+        assert!(config.overrides("group.id", "other"));
+        assert!(config.overrides("producer.transactional.id", "mine"));
+        assert!(config.overrides("main.consumer.enable.auto.commit", "true"));
+        assert!(!config.overrides("enable.auto.commit", "false"));
+        assert!(!config.overrides("producer.linger.ms", "5"));
+
+        let isolation = "restore.consumer.isolation.level";
+        config.set(isolation, "read_uncommitted").unwrap();
+        assert!(!config.overrides(isolation, "read_uncommitted"));
+        config
+            .set("processing.guarantee", "exactly_once_v2")
+            .unwrap();
+        assert!(config.overrides(isolation, "read_uncommitted"));
+        let restore = config.consumer("", "restore").unwrap();
+        assert_eq!(restore.isolation_level, IsolationLevel::ReadCommitted);
     }
 }
