@@ -9,7 +9,6 @@ use crate::Error;
 use crate::config::{Config, ConfigDef, Importance, Setting};
 use crate::data::java_text::{class_name, number_format};
 use crate::data::{Field, Schema, SchemaAndValue, SchemaCache, Type, Value, literal, numbers};
-use crate::wording::INVALID_VALUE;
 
 /// Names this transform in the error for a value that is no map or no struct.
 const PURPOSE: &str = "cast types";
@@ -113,14 +112,15 @@ fn parse(list: &str) -> Result<Spec, String> {
     let mut whole = None;
     let mut fields = BTreeMap::new();
     for item in items(list) {
-        match colon_parts(item)[..] {
-            [name] => whole = Some(target(name.trim())?),
-            [field, name] => drop(fields.insert(field.trim().to_owned(), target(name.trim())?)),
+        let parts = Vec::from_iter(colon_parts(item).into_iter().map(str::trim));
+        match parts[..] {
+            [name] if !name.is_empty() => whole = Some(target(item, name)?),
+            [field, name] if !field.is_empty() && !name.is_empty() => {
+                fields.insert(field.to_owned(), target(item, name)?);
+            }
             _ => {
-                let shown = list.replace(',', ", ");
-                return Err(format!(
-                    "{INVALID_VALUE} [{shown}] for configuration renames: Invalid rename mapping: {item}"
-                ));
+                let problem = "Expected a field and its type, such as age:int32, or a single type";
+                return Err(invalid_item(item, problem));
             }
         }
     }
@@ -137,17 +137,18 @@ fn parse(list: &str) -> Result<Spec, String> {
     }
 }
 
-fn target(name: &str) -> Result<Type, String> {
+fn invalid_item(item: &str, problem: &str) -> String {
+    Error::invalid_value("spec", item, problem).to_string()
+}
+
+/// Returns the type that an item of `spec` names.
+fn target(item: &str, name: &str) -> Result<Type, String> {
     match Type::named(&name.to_lowercase()) {
         Some(kind) if kind.is_primitive() && kind != Type::Bytes => Ok(kind),
         Some(kind) => Err(format!(
             "Cast transformation does not support casting to {kind}; supported types are [{TARGETS}]"
         )),
-        None => Err(format!(
-            "{INVALID_VALUE} java.lang.IllegalArgumentException: No enum constant \
-             org.apache.kafka.connect.data.Schema.Type.{} for configuration Invalid type found in casting spec: {name}",
-            name.to_uppercase()
-        )),
+        None => Err(invalid_item(item, &format!("Unknown type: {name}"))),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use klamm_connect::data::DateFormat;
 use klamm_connect::{Header, Record};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use crate::golden::notation::{canonical, data, is_expressible};
 use crate::golden::vectors::{self, Failure};
@@ -19,6 +19,23 @@ fn transforms_and_predicates_match_kafka() {
         changed.as_object_mut().unwrap().extend(changes.clone());
         shown(record(&changed))
     });
+}
+
+#[test]
+fn a_malformed_cast_is_rejected_under_the_name_of_its_setting() {
+    let configure = |spec: &str| {
+        let settings = vectors::settings(&json!({ "config": { "spec": spec } }));
+        let cast = vectors::plugin(&json!("Cast$Value"));
+        cast.new_transform(settings).map(drop)
+    };
+    for item in [":", ":int8", "a::int8", "a:int8:b", "a: :"] {
+        let error = configure(&format!("b:string,{item}")).expect_err(item);
+        let start = format!("Invalid value {item} for configuration spec: Expected a field");
+        assert!(error.message().starts_with(&start), "{error}");
+    }
+    for spec in ["int8:", "a:int8:", "a : int8"] {
+        configure(spec).expect(spec);
+    }
 }
 
 #[test]
