@@ -101,6 +101,13 @@ impl Draft<'_> {
         // The group's record only marks the partitions as being initialised. The offsets go to the share
         // coordinators, in `partitions`.
         if !starting.is_empty() {
+            // The new epoch fences writes and initialisations that were sent before this request.
+            let epoch = self.state.epoch + 1;
+            self.write(record::epoch(
+                self.group_id,
+                epoch,
+                self.state.metadata_hash,
+            ));
             self.change_partitions(|partitions| partitions.start(&starting));
         }
         let group_id = self.group_id.into();

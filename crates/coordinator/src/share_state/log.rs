@@ -143,7 +143,6 @@ impl ShareStateShard {
     /// fall, since they fence stale requests.
     fn replay_snapshot(&mut self, key: ShareStateKey, value: &ShareSnapshotValue, offset: i64) {
         let known = self.states.get(&key);
-        let updates = known.map_or(0, |known| known.updates);
         let state = SharePartitionState {
             snapshot_epoch: value.snapshot_epoch,
             state_epoch: value
@@ -162,12 +161,7 @@ impl ShareStateShard {
                 .iter()
                 .map(ShareStateBatch::from)
                 .collect(),
-            // Only a full count starts again. A snapshot for another reason, such as an idle partition, keeps it.
-            updates: if updates >= self.settings.updates_per_snapshot {
-                0
-            } else {
-                updates
-            },
+            updates: 0,
             snapshot_offset: offset,
         };
 

@@ -33,7 +33,13 @@ impl ShareStateShard {
             return self.answer(context, Err(error));
         }
 
+        // A delayed retry must not discard the progress since its first attempt. A request with an offset still
+        // applies, because the group coordinators of Kafka 4.4 and Klamm 0.4.0 reset offsets without a new epoch.
         let has_begun = start_offset != UNINITIALIZED;
+        if !has_begun && known.is_some_and(|known| known.state_epoch == state_epoch) {
+            return self.answer(context, Ok(ShareStateReply::Stored));
+        }
+
         let state = SharePartitionState {
             // The snapshot epoch numbers the snapshots of one share partition.
             snapshot_epoch: known.map_or(0, |known| known.snapshot_epoch + 1),
@@ -102,7 +108,7 @@ impl ShareStateShard {
         exists: bool,
     ) -> ShareStateStep {
         let state = match self.of_leader(key, change.leader_epoch) {
-            Ok(_) if change.state_epoch < 0 => Err(ErrorCode::INVALID_REQUEST),
+            Ok(_) if !change.is_valid() => Err(ErrorCode::INVALID_REQUEST),
             Ok(state) if state.state_epoch > change.state_epoch => {
                 Err(ErrorCode::FENCED_STATE_EPOCH)
             }

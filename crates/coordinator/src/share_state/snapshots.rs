@@ -75,12 +75,12 @@ impl ShareStateShard {
     }
 
     /// Returns new snapshots of the share partitions whose latest one is old. Returns none if all
-    /// latest snapshots are such renewals, since the log then does not grow.
+    /// latest snapshots are such renewals and no update follows them, since the log then does not grow.
     fn cold_snapshots(&self, now: Moment) -> Vec<ShareStateRecord> {
         if self
             .states
             .values()
-            .all(|state| state.created_ms != state.written_ms)
+            .all(|state| state.created_ms != state.written_ms && state.updates == 0)
         {
             return Vec::new();
         }

@@ -1,8 +1,13 @@
 //! The stored state of one share partition.
 
+use std::ops::RangeInclusive;
+
 use klamm_protocol::Uuid;
 
 use super::combine::combine;
+
+/// The ids of the delivery states, from available to archived.
+const DELIVERY_STATES: RangeInclusive<i8> = 0..=4;
 
 /// A partition of a topic as one share group consumes it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +74,18 @@ pub struct ShareStateChange {
     pub batches: Vec<ShareStateBatch>,
 }
 
+impl ShareStateChange {
+    /// Whether a leader could load the state after this change.
+    pub(super) fn is_valid(&self) -> bool {
+        let is_loadable = |batch: &ShareStateBatch| {
+            (0..=batch.last_offset).contains(&batch.first_offset)
+                && batch.delivery_count >= 0
+                && DELIVERY_STATES.contains(&batch.delivery_state)
+        };
+        self.state_epoch >= 0 && self.batches.iter().all(is_loadable)
+    }
+}
+
 /// The state of a share partition as the log has it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct SharePartitionState {
@@ -82,7 +99,7 @@ pub(super) struct SharePartitionState {
     pub(super) created_ms: i64,
     pub(super) written_ms: i64,
     pub(super) batches: Vec<ShareStateBatch>,
-    /// The number of updates since the last snapshot that `updates_per_snapshot` forced.
+    /// The number of updates since the latest snapshot.
     pub(super) updates: i32,
     /// The log offset of the latest snapshot.
     pub(super) snapshot_offset: i64,

@@ -414,3 +414,28 @@ fn a_job_assigns_a_large_group_while_members_come_and_go() {
     assert_eq!(told(&beat(&mut driver, "c", 2).0), (5, Some(vec![1])));
     assert!(driver.take_job("g", "c").is_none());
 }
+
+#[test]
+fn each_reset_of_offsets_has_a_new_state_epoch() {
+    let mut driver = driver(0..1);
+    let request = AlterShareGroupOffsetsRequest {
+        group_id: "g".into(),
+        topics: vec![AlterShareGroupOffsetsRequestTopic {
+            topic_name: "t".into(),
+            partitions: vec![AlterShareGroupOffsetsRequestPartition::default()],
+        }],
+    };
+    for expected_epoch in [2, 3] {
+        let altered = call(&mut driver, |shard, context| {
+            shard.alter_share_group_offsets(context, &request)
+        });
+        let Response::AlterShareGroupOffsets(altered) = altered else {
+            panic!("{altered:?}")
+        };
+        let start = altered.1.unwrap();
+        assert_eq!(start.state_epoch, expected_epoch);
+        started(&mut driver, &start, true);
+        let described = driver.shard.describe_share_group("g");
+        assert_eq!(described.group_epoch, expected_epoch);
+    }
+}

@@ -279,3 +279,56 @@ fn idle_snapshots_and_tombstones_of_a_group_with_a_long_name_come_in_batches_tha
     driver.run_timers();
     assert_eq!(driver.shard.redundant_below(), 240);
 }
+
+#[test]
+fn updates_after_an_idle_snapshot_are_pruned_too() {
+    let mut driver = initialized(SETTINGS);
+    driver.now_ms = 300_000;
+    driver.run_timers();
+    assert_eq!((driver.shard.redundant_below(), driver.log.len()), (1, 2));
+
+    driver.call(|shard, context| shard.write(context, &key(0), &change(3, 0, 0, 1), true));
+    // The second round finds nothing new, and writes nothing.
+    for now_ms in [600_000, 900_000] {
+        driver.now_ms = now_ms;
+        driver.run_timers();
+        assert_eq!((driver.shard.redundant_below(), driver.log.len()), (3, 4));
+    }
+}
+
+#[test]
+fn a_repeated_initialization_keeps_the_progress_but_a_reset_applies() {
+    let mut driver = Driver::new(SETTINGS);
+    driver.call(|shard, context| shard.initialize(context, &key(0), (3, -1), true));
+    driver.call(|shard, context| shard.write(context, &key(0), &change(3, 0, 7, 8), true));
+
+    for (request, expected_offset) in [((3, -1), 7), ((3, 2), 2), ((4, -1), -1)] {
+        let stored =
+            driver.call(|shard, context| shard.initialize(context, &key(0), request, true));
+        assert_eq!(stored, Some(Ok(ShareStateReply::Stored)));
+        let summary = driver.call(|shard, context| shard.read_summary(context, &key(0), true));
+        let Some(Ok(ShareStateReply::Summary { start_offset, .. })) = summary else {
+            panic!("{summary:?}")
+        };
+        assert_eq!(start_offset, expected_offset, "{request:?}");
+    }
+}
+
+#[test]
+fn a_batch_that_no_leader_could_load_is_not_stored() {
+    let mut driver = initialized(SETTINGS);
+    let flaws: [fn(&mut ShareStateBatch); 5] = [
+        |batch| batch.first_offset = -1,
+        |batch| batch.first_offset = batch.last_offset + 1,
+        |batch| batch.delivery_count = -1,
+        |batch| batch.delivery_state = -1,
+        |batch| batch.delivery_state = 5,
+    ];
+    for flaw in flaws {
+        let mut invalid = change(3, 0, 0, 1);
+        flaw(&mut invalid.batches[0]);
+        let result = driver.call(|shard, context| shard.write(context, &key(0), &invalid, true));
+        assert_eq!(result, Some(Err(ErrorCode::INVALID_REQUEST)), "{invalid:?}");
+    }
+    assert_eq!(driver.log.len(), 1);
+}
