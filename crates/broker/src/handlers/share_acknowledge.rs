@@ -44,7 +44,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.respond_later(async move {
         let acknowledged = acknowledgements.outcomes().await;
         if is_last {
-            let closed = broker.shared_partitions().sessions().close(&session);
+            let closed = broker
+                .shared_partitions()
+                .sessions()
+                .finish_closing(&session);
             broker
                 .shared_partitions()
                 .release(&session, &closed.unwrap_or_default());

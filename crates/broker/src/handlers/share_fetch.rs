@@ -113,6 +113,16 @@ impl ShareFetch {
             return Err(ErrorCode::INVALID_REQUEST);
         }
 
+        // These checks come before the session's update, so that an invalid request leaves its epoch unchanged.
+        if request.max_records < 0 {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        let mode = match request.share_acquire_mode {
+            0 => AcquireMode::BatchOptimized,
+            1 => AcquireMode::RecordLimit,
+            _ => return Err(ErrorCode::INVALID_REQUEST),
+        };
+
         let acknowledgements = Acknowledgements::of_fetch(request);
         let named: Vec<_> = request
             .topics
@@ -161,11 +171,6 @@ impl ShareFetch {
             return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
         }
 
-        let mode = match request.share_acquire_mode {
-            0 => AcquireMode::BatchOptimized,
-            1 => AcquireMode::RecordLimit,
-            _ => return Err(ErrorCode::UNKNOWN_SERVER_ERROR),
-        };
         let acknowledgements = acknowledgements.apply(context, &session, request.is_renew_ack);
 
         let max_bytes = request
@@ -214,7 +219,7 @@ impl ShareFetch {
     }
 
     async fn run(self) -> Result<Response, RequestError> {
-        let is_empty = self.partitions.is_empty() || self.records_max <= 0 || self.max_bytes == 0;
+        let is_empty = self.partitions.is_empty() || self.records_max == 0 || self.max_bytes == 0;
         let taken = if is_empty {
             Vec::new()
         } else {
@@ -227,7 +232,7 @@ impl ShareFetch {
                 .broker
                 .shared_partitions()
                 .sessions()
-                .close(&self.session);
+                .finish_closing(&self.session);
             let held = closed.unwrap_or_default();
             self.broker
                 .shared_partitions()
@@ -351,12 +356,16 @@ impl ShareFetch {
         let mut leaders = BTreeSet::new();
         let mut by_topic: BTreeMap<Uuid, Vec<PartitionData<'static>>> = BTreeMap::new();
 
+        let sessions = self.broker.shared_partitions().sessions();
+        let served = taken.iter().filter(|(_, taken)| taken.slice.is_some());
+        let served: Vec<_> = served.map(|(at, _)| *at).collect();
+        sessions.rotate(&self.session, &served);
+
         // The answer lists partitions by topic, and the slices have to be in the same order.
         taken.sort_by_key(|(at, _)| at.topic_id);
         for (at, taken) in taken {
             let has_records = taken.slice.is_some();
             let is_error = taken.error_code.is_error();
-            let sessions = self.broker.shared_partitions().sessions();
             // The session notes the answer, and says whether the response has to name the partition.
             let is_named = sessions.answered(&self.session, self.epoch, at, has_records, is_error);
             let outcome = acknowledged.remove(&at);

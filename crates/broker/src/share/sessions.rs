@@ -86,6 +86,21 @@ impl Sessions {
         })
     }
 
+    /// See [`ShareSessions::rotate`].
+    pub(crate) fn rotate(&self, key: &ShareSessionKey, served: &[SessionPartition]) {
+        self.with(key, |machine| machine.rotate(key, served));
+    }
+
+    /// Ends a session after its final request, and returns its partitions. `None` if it has ended
+    /// or was replaced meanwhile.
+    pub(crate) fn finish_closing(&self, key: &ShareSessionKey) -> Option<Vec<SessionPartition>> {
+        let mut open = self.open.write();
+        if !open.get_mut(key)?.machine.get_mut().is_closing(key) {
+            return None;
+        }
+        open.remove(key)?.machine.into_inner().close(key)
+    }
+
     /// Ends a session and returns its partitions; `None` if there is none.
     pub(crate) fn close(&self, key: &ShareSessionKey) -> Option<Vec<SessionPartition>> {
         let session = self.open.write().remove(key)?;

@@ -45,6 +45,8 @@ struct Session {
     connection_id: u64,
     /// The epoch that the next request must carry.
     next_epoch: i32,
+    /// Whether a request with the final epoch has arrived.
+    is_closing: bool,
     /// In the order in which they are served; a partition's place is in `places`.
     partitions: BTreeMap<u64, CachedSharePartition>,
     places: BTreeMap<SessionPartition, u64>,
@@ -85,7 +87,7 @@ impl ShareSessions {
     ) -> Result<Vec<SessionPartition>, ErrorCode> {
         match epoch {
             // The session stays until the caller calls `close`.
-            FINAL_EPOCH if self.sessions.contains_key(key) => Ok(Vec::new()),
+            FINAL_EPOCH => self.begin_to_close(key).map(|()| Vec::new()),
             INITIAL_EPOCH if has_acknowledgements => Err(ErrorCode::INVALID_REQUEST),
             INITIAL_EPOCH => {
                 self.sessions.remove(key);
@@ -118,7 +120,7 @@ impl ShareSessions {
     pub fn acknowledge(&mut self, key: &ShareSessionKey, epoch: i32) -> Result<(), ErrorCode> {
         match epoch {
             INITIAL_EPOCH => Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH),
-            FINAL_EPOCH if self.sessions.contains_key(key) => Ok(()),
+            FINAL_EPOCH => self.begin_to_close(key),
             _ => self.next(key, epoch).map(|_| ()),
         }
     }
@@ -146,13 +148,27 @@ impl ShareSessions {
         let is_named = is_full || has_records || is_error || cached.is_due;
         // After an error the partition is named even if it has nothing: the error is over.
         cached.is_due = is_error;
-        if has_records {
-            // The others come first the next time.
-            let is_due = cached.is_due;
-            session.forget(&partition);
-            session.add(&[partition], is_due);
-        }
         is_named
+    }
+
+    /// Moves the partitions that a fetch has `served` with records behind the others. They are
+    /// given in the fetch's order. The first could take the most records, so it goes last.
+    pub fn rotate(&mut self, key: &ShareSessionKey, served: &[SessionPartition]) {
+        if let Some(session) = self.sessions.get_mut(key)
+            && let Some((first, others)) = served.split_first()
+        {
+            for partition in others.iter().chain([first]) {
+                session.move_to_end(partition);
+            }
+        }
+    }
+
+    /// Whether the member has asked to close its present session. It may have opened another one
+    /// while its final request waited for the share coordinator.
+    #[must_use]
+    pub fn is_closing(&self, key: &ShareSessionKey) -> bool {
+        let session = self.sessions.get(key);
+        session.is_some_and(|session| session.is_closing)
     }
 
     /// Ends a session and returns its partitions; `None` if there is none.
@@ -196,6 +212,14 @@ impl ShareSessions {
         self.sessions.is_empty()
     }
 
+    fn begin_to_close(&mut self, key: &ShareSessionKey) -> Result<(), ErrorCode> {
+        let session = self.sessions.get_mut(key);
+        session
+            .ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?
+            .is_closing = true;
+        Ok(())
+    }
+
     fn next(&mut self, key: &ShareSessionKey, epoch: i32) -> Result<&mut Session, ErrorCode> {
         let session = self
             .sessions
@@ -216,6 +240,7 @@ impl Session {
         Self {
             connection_id,
             next_epoch: 1,
+            is_closing: false,
             partitions,
             places,
             next_place: 0,
@@ -235,6 +260,14 @@ impl Session {
                 );
                 self.next_place += 1;
             }
+        }
+    }
+
+    fn move_to_end(&mut self, partition: &SessionPartition) {
+        if let Some(place) = self.places.remove(partition)
+            && let Some(cached) = self.partitions.remove(&place)
+        {
+            self.add(&[cached.partition], cached.is_due);
         }
     }
 

@@ -67,6 +67,7 @@ fn an_answer_names_what_is_new_and_what_was_served_comes_last() {
         [true, true, true],
         "records, the end of an error, a new partition"
     );
+    sessions.rotate(&a, &[at(0)]);
     assert_eq!(
         sessions.fetch(&a, 2, &[], &[at(1)], false, 1),
         Ok(vec![at(2), at(0)])
@@ -90,4 +91,32 @@ fn sessions_end_with_their_connection_and_are_limited() {
     assert_eq!(sessions.close(&key("b")), Some(vec![at(1)]));
     assert_eq!(sessions.close(&key("b")), None);
     assert!(sessions.is_empty());
+}
+
+#[test]
+fn partitions_that_all_have_records_take_turns_at_the_front() {
+    let mut sessions = ShareSessions::new(1);
+    let all = [at(0), at(1), at(2)];
+    let firsts = [0, 1, 2, 3].map(|epoch| {
+        let order = sessions
+            .fetch(&key("a"), epoch, &all, &[], false, 1)
+            .unwrap();
+        sessions.rotate(&key("a"), &order);
+        order[0].partition
+    });
+    assert_eq!(firsts, [0, 1, 2, 0]);
+}
+
+#[test]
+fn a_final_request_does_not_close_the_next_session_of_its_member() {
+    let mut sessions = ShareSessions::new(1);
+    let a = key("a");
+    sessions.fetch(&a, 0, &[], &[], false, 1).unwrap();
+    sessions.acknowledge(&a, -1).unwrap();
+    assert!(sessions.is_closing(&a));
+
+    sessions.fetch(&a, 0, &[], &[], false, 2).unwrap();
+    assert!(!sessions.is_closing(&a));
+    sessions.fetch(&a, -1, &[], &[], false, 2).unwrap();
+    assert!(sessions.is_closing(&a));
 }
