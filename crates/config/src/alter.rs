@@ -13,6 +13,9 @@ use crate::topic_config::{self, TopicConfig, TopicConfigError, did_you_mean};
 use crate::topic_rules;
 use crate::value::{FromValue, InvalidValue, Value};
 
+/// The controller creates no topic with a longer name.
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+
 /// The resource whose settings change, with what the change is checked against.
 #[derive(Debug, Clone, Copy)]
 pub enum Resource<'a> {
@@ -562,7 +565,18 @@ fn check_names(layers: &Layers, after: &Values) -> Result<(), Conflict> {
         format!(
             "errors.deadletterqueue.topic.name ({topic}) must not start with __, as internal topics do"
         )
+    })?;
+    require(topic.is_empty() || is_topic_name(&topic), || {
+        format!(
+            "errors.deadletterqueue.topic.name ({topic}) is not a valid topic name; use at most \
+             {TOPIC_NAME_BYTES_MAX} letters, digits, '.', '_' and '-'"
+        )
     })
+}
+
+fn is_topic_name(name: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    name.len() <= TOPIC_NAME_BYTES_MAX && name.bytes().all(is_legal) && !matches!(name, "." | "..")
 }
 
 fn group_value(layers: &Layers, after: &Values, name: &str) -> i64 {

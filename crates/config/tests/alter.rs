@@ -291,6 +291,14 @@ fn a_refusal_says_what_to_do() {
             "__x",
             "errors.deadletterqueue.topic.name (__x) must not start with __, as internal topics do",
         ),
+        (
+            "GROUP",
+            "g",
+            "errors.deadletterqueue.topic.name",
+            "dlq.a/b",
+            "errors.deadletterqueue.topic.name (dlq.a/b) is not a valid topic name; use at most 249 letters, \
+             digits, '.', '_' and '-'",
+        ),
     ];
     for (kind, resource, name, value, expected) in cases {
         assert_eq!(
