@@ -145,6 +145,7 @@ snapshot! {
         max_connections_per_ip: i32 = "max.connections.per.ip",
         max_connections_per_ip_overrides: HostCounts = "max.connections.per.ip.overrides",
         max_incremental_fetch_session_cache_slots: i32 = "max.incremental.fetch.session.cache.slots",
+        max_partitions_per_fetch_session: i32 = "max.partitions.per.fetch.session",
         max_request_partition_size_limit: i32 = "max.request.partition.size.limit",
         metadata_log_max_record_bytes_between_snapshots: i64 = "metadata.log.max.record.bytes.between.snapshots",
         metadata_log_max_snapshot_interval_ms: i64 = "metadata.log.max.snapshot.interval.ms",

@@ -122,12 +122,16 @@ fn a_broker_is_described_as_kafka_describes_it() {
     // Kafka shows the default here, 168, once log.retention.ms is set at run time; the file says 24.
     let hours = expected.get_mut("log.retention.hours").unwrap();
     *hours = hours.replacen("168", "24", 1);
-    // Kafka 4.4.1 adds this setting.
-    let added = "ssl.max.net.write.buffer.bytes";
-    expected.insert(
-        added.to_owned(),
-        format!("131072\t5\tINT\trw\t-\t{added}=131072@5;"),
-    );
+    // Kafka 4.4.1 adds these settings.
+    for (added, default, access) in [
+        ("max.partitions.per.fetch.session", 10_000, "ro"),
+        ("ssl.max.net.write.buffer.bytes", 131_072, "rw"),
+    ] {
+        expected.insert(
+            added.to_owned(),
+            format!("{default}\t5\tINT\t{access}\t-\t{added}={default}@5;"),
+        );
+    }
     assert_eq!(ours(describe::broker(&layers())), expected);
 }
 

@@ -121,7 +121,7 @@ fn the_table_adds_only_settings_of_its_own() {
         Scope::ClientMetrics,
     ]
     .map(public);
-    assert_eq!(counts, [361, 37, 21, 3]);
+    assert_eq!(counts, [362, 37, 21, 3]);
 }
 
 #[test]

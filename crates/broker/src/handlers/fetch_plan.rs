@@ -132,12 +132,48 @@ pub(super) fn plan(
     request: SessionRequest,
     reader: Reader,
 ) -> Result<(FetchPlan, Option<SessionFetch>), ErrorCode> {
-    let partitions_max =
-        context.broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX;
+    let partitions_max = session_partitions_max(context, &request, reader);
     let replicas = context.broker.replicas();
     replicas
         .parking()
         .begin(replicas, request, reader, partitions_max)
+}
+
+/// Returns the size up to which the request may open or grow a session that is not privileged.
+///
+/// It is 0 if the client may not read all that it lists. Otherwise a client without permissions could fill the session
+/// cache, and evict the sessions of others.
+fn session_partitions_max(
+    context: &RequestContext<'_>,
+    request: &SessionRequest,
+    reader: Reader,
+) -> usize {
+    let image = context.broker.image();
+    let security = context.broker.security();
+    let may_read = |topic: &TopicKey| {
+        let name = match topic {
+            TopicKey::Name(name) => Some(&**name),
+            TopicKey::Id(id) => image.topics.by_id(*id).map(|topic| &*topic.name),
+        };
+        name.is_some_and(|name| {
+            security.may_see(context.peer, Operation::Read, Resource::Topic(name))
+        })
+    };
+
+    let is_allowed = match reader {
+        Reader::Follower { .. } => request.privileged,
+        Reader::Consumer { .. } if security.authorizer().is_none() => true,
+        Reader::Consumer { .. } => request
+            .partitions
+            .chunk_by(|(key, _), (next, _)| key.topic == next.topic)
+            .all(|of_topic| may_read(&of_topic[0].0.topic)),
+    };
+    if !is_allowed {
+        return 0;
+    }
+
+    let configured = context.broker.config().max_partitions_per_fetch_session as usize;
+    configured.min(image.topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX)
 }
 
 /// Finds the partitions of a plan, each as far as the client may read it. Followers need a broker's rights.

@@ -2,6 +2,7 @@
 //! and what readers get.
 
 mod durable_writes;
+mod fetch_sessions;
 mod fetches;
 mod formatting;
 mod idle_partitions;

@@ -25,6 +25,9 @@ settings! { pub(super) NETWORK:
     int "max.incremental.fetch.session.cache.slots" = "1000", at_least(0), read_only, done:
         "Maximum number of cached fetch sessions; a client without a session lists all its partitions in every fetch \
          request.";
+    int "max.partitions.per.fetch.session" = "10000", at_least(1), read_only, done:
+        "Maximum number of partitions in a consumer's fetch session; a consumer that reads more from this broker lists \
+         them all in every fetch request. Unlike in Kafka, it does not apply to followers.";
     int "fetch.max.bytes" = "57671680", at_least(1024), read_only, done:
         "Maximum record bytes in one fetch response; one batch is sent even when it is larger.";
     int "max.request.partition.size.limit" = "2000", at_least(1), read_only, done:
