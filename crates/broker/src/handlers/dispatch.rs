@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klamm_protocol::header::{self, RequestHeader};
-use klamm_protocol::{ApiKey, ErrorCode, Reader};
+use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -14,6 +14,9 @@ use crate::requests::{RequestContext, access, changes, request_quota};
 use crate::response::{HandlerResult, Outcome, RequestError};
 use crate::security::authentication::{self, Admission};
 use crate::security::peer::Peer;
+
+/// The version of the request header whose fields begin every later version too.
+const FIXED_HEADER_VERSION: i16 = 1;
 
 /// The requests with which a follower gets the last records of a leader whose workers hang.
 const RESCUE: [ApiKey; 4] = [
@@ -39,7 +42,8 @@ pub(crate) fn handle(
     }
 
     let mut reader = Reader::request(frame);
-    let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
+    let (api, header) = header::decode_request(&mut reader)
+        .or_else(|error| header_of_newer_api_versions(frame).ok_or(RequestError::Header(error)))?;
     // The spare thread stands in for hanging workers. It serves only these requests, and only during the rescue.
     if peer.is_on_spare_thread && !(broker.condition().is_rescuing() && RESCUE.contains(&api)) {
         return Err(RequestError::CutOff);
@@ -94,6 +98,16 @@ pub(crate) fn handle(
         return Ok(heavy::hand_to_control(&context, frame, handle_admitted));
     }
     begin_on_worker(context, entry, frame, reader)
+}
+
+/// Returns the header of an ApiVersions request that is newer than this node. Its layout is known only up to the
+/// client id, which is enough to tell the client the versions that it may use.
+fn header_of_newer_api_versions(frame: &[u8]) -> Option<(ApiKey, RequestHeader<'_>)> {
+    let api = ApiKey::ApiVersions;
+    let header = RequestHeader::decode(&mut Reader::request(frame), FIXED_HEADER_VERSION).ok()?;
+    let is_newer =
+        header.request_api_key == api.as_i16() && header.request_api_version > api.versions().max;
+    is_newer.then_some((api, header))
 }
 
 /// Begins a request that [`handle`] has admitted before.

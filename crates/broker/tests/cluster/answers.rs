@@ -1,6 +1,6 @@
 //! What clients are told in a cluster by brokers that lack something: a replica, a topic, a live neighbour.
 
-use klamm_harness::in_process::{Cluster, Role, requests};
+use klamm_harness::in_process::{Cluster, Role, framed, read_frame, requests};
 use klamm_harness::waiting::until;
 use klamm_log::disk::{Disk, read_file, replace_file};
 use klamm_metadata::snapshot::SnapshotId;
@@ -17,6 +17,7 @@ use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use klamm_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest,
 };
+use std::io::Write;
 use std::path::Path;
 
 const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];
@@ -215,4 +216,20 @@ fn the_features_that_kafka_formatted_a_folder_with_are_those_of_the_cluster() {
         .map(|feature| (&*feature.name, feature.max_version_level))
         .collect();
     assert_eq!(levels, [("metadata.version", 20)]);
+}
+
+#[test]
+fn a_newer_api_versions_request_gets_a_response_whatever_follows_its_client_id() {
+    let cluster = Cluster::started(&[Role::Both]);
+    let mut stream = cluster.client(1).stream;
+    // ApiVersions v99 with correlation id 7 and no client id, and then bytes that are not tagged fields.
+    let request = [&[0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff][..], &[0xff; 16]].concat();
+    stream.write_all(&framed(&request)).unwrap();
+
+    let response = read_frame(&mut stream).unwrap();
+    assert_eq!(response[..4], 7_i32.to_be_bytes());
+    assert_eq!(
+        response[4..6],
+        ErrorCode::UNSUPPORTED_VERSION.0.to_be_bytes()
+    );
 }
