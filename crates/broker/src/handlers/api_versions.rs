@@ -124,10 +124,15 @@ fn is_offered(broker: &Broker, api_key: i16) -> bool {
     ![ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry]
         .map(ApiKey::as_i16)
         .contains(&api_key)
-        || broker
-            .layers()
-            .text("klamm.metrics.listener")
-            .is_some_and(|address| !address.is_empty())
+        || has_telemetry(broker)
+}
+
+/// Whether the broker exports the metrics that clients push.
+pub(super) fn has_telemetry(broker: &Broker) -> bool {
+    broker
+        .layers()
+        .text("klamm.metrics.listener")
+        .is_some_and(|address| !address.is_empty())
 }
 
 fn supported_features(version: i16) -> Vec<SupportedFeatureKey<'static>> {

@@ -3,9 +3,11 @@
 use klamm_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
-use klamm_protocol::{Reader, Uuid};
+use klamm_protocol::{ErrorCode, Reader, Uuid};
 use klamm_records::Compression;
 
+use crate::handlers::api_versions::has_telemetry;
+use crate::handlers::push_telemetry::is_reserved;
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
@@ -20,6 +22,19 @@ const CODECS: [Compression; 4] = [
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: GetTelemetrySubscriptionsRequest = context.decode(&mut body)?;
     let known = Some(request.client_instance_id).filter(|id| !id.is_zero());
+    let refuse = |error_code| {
+        context.respond(&GetTelemetrySubscriptionsResponse {
+            error_code,
+            ..Default::default()
+        })
+    };
+    if !has_telemetry(context.broker) {
+        return refuse(ErrorCode::UNSUPPORTED_VERSION);
+    }
+    if known.is_some_and(is_reserved) {
+        return refuse(ErrorCode::INVALID_REQUEST);
+    }
+
     let client_instance_id = known.unwrap_or_else(|| Uuid::from_u128(context.broker.random_u128()));
     let subscription = context
         .broker

@@ -1,9 +1,10 @@
 //! PushTelemetry v0: a client's metrics (KIP-714). `telemetry.max.bytes` also bounds their decompressed size.
 
 use klamm_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
-use klamm_protocol::{ErrorCode, Reader};
-use klamm_records::Compression;
+use klamm_protocol::{ErrorCode, Reader, Uuid};
+use klamm_records::{Compression, RecordError};
 
+use crate::handlers::api_versions::has_telemetry;
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
@@ -18,10 +19,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Result<(), ErrorCode> {
+    if !has_telemetry(context.broker) {
+        return Err(ErrorCode::UNSUPPORTED_VERSION);
+    }
+
     let clients = context.broker.metrics().clients();
     let instance = request.client_instance_id;
-    // Kafka reserves the ids 0 and 1.
-    if instance.as_u128() <= 1 {
+    if is_reserved(instance) {
         return Err(ErrorCode::INVALID_REQUEST);
     }
 
@@ -46,8 +50,17 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
         return Ok(());
     }
 
+    // After INVALID_RECORD, a client never pushes again.
     let metrics = codec
         .decompress(&request.metrics, bytes_max)
-        .map_err(|_| ErrorCode::INVALID_RECORD)?;
+        .map_err(|error| match error {
+            RecordError::BatchTooLarge { .. } => ErrorCode::TELEMETRY_TOO_LARGE,
+            _ => ErrorCode::INVALID_RECORD,
+        })?;
     clients.push(&context.pusher(), instance, &subscription, &metrics)
+}
+
+/// Whether no client may have this instance id. Kafka reserves 0 and 1.
+pub(super) fn is_reserved(instance: Uuid) -> bool {
+    instance.as_u128() <= 1
 }

@@ -20,5 +20,6 @@ mod settings;
 mod share_state;
 mod stale_metadata;
 mod stragglers;
+mod telemetry;
 mod throttles;
 mod transactions;
