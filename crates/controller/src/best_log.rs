@@ -171,13 +171,10 @@ impl Controller {
             && topic.is_some_and(|topic| commits_on_several(topic))
     }
 
-    /// Whether the broker runs Apache Kafka, or a release that does not report this log.
-    fn cannot_report(&self, id: TopicIdPartition, partition: &Partition, broker_id: i32) -> bool {
-        self.logs_of(broker_id).is_some_and(|report| {
-            let is_omitted = partition.isr.contains(&broker_id) && !report.reports_isr_logs;
-            let logs = report.logs.as_ref();
-            logs.is_none_or(|logs| is_omitted && !logs.contains_key(&id))
-        })
+    /// Whether the broker runs Apache Kafka, which reports no logs.
+    fn cannot_report(&self, broker_id: i32) -> bool {
+        self.logs_of(broker_id)
+            .is_some_and(|report| report.logs.is_none())
     }
 
     fn log_status(
@@ -187,7 +184,7 @@ impl Controller {
         broker_id: i32,
     ) -> LogStatus<'_> {
         let is_registered = self.image.cluster.broker(broker_id).is_some();
-        if !is_registered || self.cannot_report(id, partition, broker_id) {
+        if !is_registered || self.cannot_report(broker_id) {
             return LogStatus::Unobtainable;
         }
         if self.is_given_up(id, partition, broker_id) {
@@ -237,7 +234,7 @@ impl Logs for Controller {
     ) -> Option<Comparison> {
         let last_leader = last_leader(partition);
         if partition.replicas.len() == 1
-            || last_leader.is_some_and(|broker_id| self.cannot_report(id, partition, broker_id))
+            || last_leader.is_some_and(|broker_id| self.cannot_report(broker_id))
         {
             return None;
         }

@@ -22,11 +22,8 @@ pub(crate) struct LogReports {
 #[derive(Clone, Debug)]
 pub(crate) struct BrokerLogs {
     pub(crate) broker_epoch: i64,
-    /// `None` for Apache Kafka and for releases before 0.3.0, which report nothing.
+    /// `None` for Apache Kafka, which reports nothing.
     pub(crate) logs: Option<BTreeMap<TopicIdPartition, KlammLog>>,
-    /// Whether the broker reports its log as the last member of an ISR. Release 0.3.0 does so only
-    /// if the log is suspect.
-    pub(crate) reports_isr_logs: bool,
 }
 
 impl LogReports {
@@ -44,7 +41,6 @@ impl LogReports {
         let report = BrokerLogs {
             broker_epoch: broker.epoch,
             logs: request.klamm_reports_logs.then(|| logs.collect()),
-            reports_isr_logs: request.klamm_reports_isr_logs,
         };
         self.by_broker.insert(broker.id, report);
         self.now_ms = now_ms;

@@ -422,10 +422,10 @@ fn a_broker_that_reports_no_logs_is_elected_only_as_the_last_leader() {
 }
 
 #[test]
-fn without_elr_a_last_member_that_does_not_report_its_log_is_elected() {
+fn without_elr_a_last_member_that_reports_no_logs_is_elected() {
     let mut cluster = two_in_sync(false);
     restart(&mut cluster, &[1, 2]);
-    cluster.heartbeat(2, |request| request.klamm_reports_logs = true);
+    cluster.heartbeat(2, |_| {});
     assert_eq!(leader(&cluster), 2);
 }
 
