@@ -270,12 +270,18 @@ impl Fetch {
     /// Returns whether a consumer that does not wait would get nothing, although `acks=1` has acknowledged records that
     /// a sole in-sync replica is still syncing.
     fn misses_syncing_records(&self, fetched: &ReadResult) -> bool {
-        let mut partitions = self.found.iter().flatten();
+        // The sync may also have ended since the read.
+        let is_missing = |(found, read): (&PartitionLookup, &FetchedPartition)| {
+            found.as_ref().is_ok_and(|partition| {
+                partition.acks().syncing_end().is_some()
+                    || partition.high_watermark() > read.high_watermark
+            })
+        };
         matches!(self.reader, Reader::Consumer { .. })
             && fetched.bytes == 0
             && !fetched.is_urgent
             && self.is_complete(fetched)
-            && partitions.any(|partition| partition.acks().syncing_end().is_some())
+            && self.found.iter().zip(&fetched.partitions).any(is_missing)
     }
 
     /// Waits for the running syncs of sole in-sync replicas, and reads again.
