@@ -349,6 +349,10 @@ pub(crate) const SYNC_WAIT_MS: u64 = 1000;
 /// Bytes of records that are copied for dead letters at a time, and one record more.
 pub(crate) const DEAD_LETTER_COPY_BYTES_MAX: usize = 32 << 20;
 
+/// Bytes of copied records whose dead letters are being written, for all share partitions together. Each byte is held
+/// about three times: in its record, in the batch and in the request.
+pub(crate) const DEAD_LETTER_MEMORY_BYTES: u32 = 16 << 20;
+
 /// How often a share partition says that its dead letters cannot be written.
 pub(crate) const DEAD_LETTER_WARNING_INTERVAL_MS: i64 = 60_000;
 

@@ -17,6 +17,7 @@ use klamm_records::Compression;
 use klamm_replica::share::DeadLetter;
 
 use super::SharedPartitions;
+use super::copy_memory::Reservation;
 use super::letters::Letters;
 use super::originals::{Originals, OriginalsError};
 use super::settings::{LetterContent, ShareSettings};
@@ -57,6 +58,10 @@ enum BuryError {
     TooLargeToCopy,
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),
+    #[error(
+        "the topic rejects the record as invalid; a compacted topic does that if the dead-letter record has no key"
+    )]
+    Invalid,
     #[error("the topic's leader returned {0}")]
     Refused(ErrorCode),
     #[error(transparent)]
@@ -70,11 +75,8 @@ impl BuryError {
             self,
             Self::TooLarge { .. }
                 | Self::TooLargeToCopy
-                | Self::Refused(
-                    ErrorCode::MESSAGE_TOO_LARGE
-                        | ErrorCode::RECORD_LIST_TOO_LARGE
-                        | ErrorCode::INVALID_RECORD
-                )
+                | Self::Invalid
+                | Self::Refused(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE)
         )
     }
 }
@@ -261,7 +263,7 @@ impl SharedPartition {
         let content = settings.letter_content;
 
         while attempt.rest.first_offset <= attempt.rest.last_offset {
-            let originals = self.read_for(shares, content, &attempt.rest).await?;
+            let (originals, _reservation) = self.read_for(shares, content, &attempt.rest).await?;
             let read_end = originals.last_offset + 1;
             if let Some(letters) = self.letters(&attempt.rest, originals, content) {
                 self.write_read(shares, &destination, letters, content, attempt)
@@ -278,14 +280,15 @@ impl SharedPartition {
         shares: &SharedPartitions,
         content: LetterContent,
         range: &DeadLetter,
-    ) -> Result<Originals, BuryError> {
+    ) -> Result<(Originals, Option<Reservation>), BuryError> {
         if content == LetterContent::Origin {
-            return Ok(Originals {
+            let unread = Originals {
                 records: Vec::new(),
                 last_offset: range.last_offset,
                 are_deleted: false,
                 compression: Compression::None,
-            });
+            };
+            return Ok((unread, None));
         }
 
         self.originals(shares, range.first_offset, range.last_offset)
@@ -431,6 +434,7 @@ async fn produce_with_retries(
     for _ in 1..DEAD_LETTER_ATTEMPTS_MAX {
         match produce(shares, topic, source_index, batch).await {
             Ok(()) => return Ok(()),
+            Err(BuryError::Refused(ErrorCode::INVALID_RECORD)) => return Err(BuryError::Invalid),
             Err(BuryError::Refused(code)) if !code.is_retriable() => {
                 return Err(BuryError::Refused(code));
             }

@@ -5,6 +5,7 @@
 //! partition is loaded from there at the first fetch, and dropped when its group has no session here any
 //! more and its writes and dead letters are done.
 
+mod copy_memory;
 mod counts;
 mod dead_letters;
 mod fetch;
@@ -33,6 +34,7 @@ pub(crate) use inspection::Description;
 pub(crate) use settings::ShareSettings;
 pub(crate) use shared_partition::{SharedPartition, StateWriteReceiver};
 
+use self::copy_memory::CopyMemory;
 use self::counts::GroupCounts;
 use self::kept_waits::KeptWaits;
 use self::sessions::Sessions;
@@ -53,6 +55,7 @@ pub(crate) struct SharedPartitions {
     partitions: RwLock<BTreeMap<ShareStateKey, Arc<SharedPartition>>>,
     kept_waits: Mutex<KeptWaits>,
     counts: Mutex<GroupCounts>,
+    copy_memory: CopyMemory,
     alarm: Arc<Alarm>,
 }
 
@@ -80,6 +83,7 @@ impl SharedPartitions {
             partitions: RwLock::default(),
             kept_waits: Mutex::default(),
             counts: Mutex::default(),
+            copy_memory: CopyMemory::default(),
             alarm: Arc::default(),
         }
     }

@@ -14,6 +14,7 @@ use klamm_records::{
 use tokio::sync::Notify;
 
 use super::SharedPartitions;
+use super::copy_memory::Reservation;
 use super::log_batches::read_part;
 use super::shared_partition::SharedPartition;
 use crate::environment::{ExecutorStopped, Help};
@@ -69,27 +70,34 @@ pub(super) enum OriginalsError {
 }
 
 impl SharedPartition {
-    /// Reads records from `first_offset` on, at most up to `last_offset`, also from tiered storage.
+    /// Reads records from `first_offset` on, at most up to `last_offset`, also from tiered storage. Keep the
+    /// reservation until their letters are written.
     pub(super) async fn originals(
         &self,
         shares: &SharedPartitions,
         first_offset: i64,
         last_offset: i64,
-    ) -> Result<Originals, OriginalsError> {
+    ) -> Result<(Originals, Option<Reservation>), OriginalsError> {
         let log_start_offset = self.partition.log_start_offset();
         if first_offset < log_start_offset {
             let last_offset = last_offset.min(log_start_offset - 1);
-            return Ok(Originals {
+            let deleted = Originals {
                 records: Vec::new(),
                 last_offset,
                 are_deleted: true,
                 compression: Compression::None,
-            });
+            };
+            return Ok((deleted, None));
         }
 
         let slice = self.read_batches(shares, first_offset).await?;
         let copy = move || Originals::of(&slice, first_offset..=last_offset);
-        shares.node().environment().helped(Help::Read, copy).await?
+        let turn = shares.copy_memory.turn().await;
+        let environment = shares.node().environment();
+        let originals = environment.helped(Help::Read, copy).await??;
+
+        let bytes = originals.records.iter().map(Original::size).sum();
+        Ok((originals, Some(turn.reserve(bytes).await)))
     }
 
     /// Returns at least one batch from `offset` on. Waits for a helper thread or for tiered storage if need be.
