@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use klamm_replica::FetchKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::condition::DiskState;
 use crate::condition::room::wanted_bytes;
 use crate::environment::TaskThread;
 use crate::replicas::partition::{Partition, TopicFeature};
@@ -259,6 +261,30 @@ fn delete_old_segments_if_space_is_low(context: &MaintenanceContext) {
     let mut spaces = disks.iter().filter_map(|disk| disk.space);
     if spaces.any(|space| space.usable_bytes < wanted_bytes(space.total_bytes, free_bytes_min)) {
         delete_old_segments(context);
+    }
+
+    // A full disk may have no space for a new segment's files.
+    let nearly_full = disks
+        .iter()
+        .filter(|disk| disk.state == DiskState::NearlyFull);
+    for disk in nearly_full {
+        roll_compacted_logs(&context.replicas, &disk.path);
+    }
+}
+
+/// Compaction skips the active segment, and a disk that rejects appends would never get another one.
+fn roll_compacted_logs(replicas: &Replicas, directory: &Path) {
+    let now_ms = replicas.node().environment().clock.now_ms();
+    for partition in replicas.hosted().partitions() {
+        let log = Arc::clone(&partition.log());
+        if !log.config().compact || log.dir().parent() != Some(directory) {
+            continue;
+        }
+
+        if let Err(error) = log.writer().roll_if_overdue(now_ms) {
+            note_error_of(replicas, &log, &error);
+        }
+        partition.check_log();
     }
 }
 

@@ -2,6 +2,7 @@
 
 use klamm_harness::in_process::{Cluster, Resource, Role, requests};
 use klamm_protocol::ErrorCode;
+use klamm_records::{BatchBuilder, NewRecord};
 
 use crate::cluster::coordinators::{commit, coordinator};
 
@@ -66,6 +67,37 @@ fn producers_stop_before_the_disk_is_full_and_continue_after_a_shorter_retention
         );
     }
     cluster.until("writes continue", || produce(&cluster, "t").is_ok());
+}
+
+#[test]
+fn compaction_frees_a_disk_that_one_active_segment_has_filled() {
+    let settings = [SETTINGS, &["log.cleaner.backoff.ms=100"]].concat();
+    let mut cluster = Cluster::new(&[Role::Both], &settings);
+    cluster.node(1).disk().set_capacity(DISK_BYTES);
+    cluster.start_all(&[1]);
+    assert_eq!(cluster.create_topic(1, "t", 1), ErrorCode::NONE);
+    let set = |name, value| {
+        let change = requests::change(Resource::Topic("t"), name, Some(value));
+        cluster.ask(1, &change, 1);
+    };
+    set("cleanup.policy", "compact");
+
+    let mut builder = BatchBuilder::new(0);
+    builder.append(&NewRecord {
+        // Without a timestamp, the segment's age counts from its creation.
+        timestamp: -1,
+        key: Some(b"key"),
+        value: Some(&[0; BATCH_BYTES]),
+        ..NewRecord::default()
+    });
+    let batch = builder.build();
+    let produce = || cluster.client(1).produce("t", 0, &batch);
+    cluster.until("the disk is nearly full", || {
+        (0..100).any(|_| produce() == Err(ErrorCode::KAFKA_STORAGE_ERROR))
+    });
+
+    set("segment.ms", "1");
+    cluster.until("writes continue", || produce().is_ok());
 }
 
 #[test]

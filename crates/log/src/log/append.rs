@@ -463,6 +463,32 @@ impl<'a> LogWriter<'a> {
         Ok(Some(first.base_offset))
     }
 
+    /// Closes the active segment if an append at this time would. It is for logs whose appends are rejected.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn roll_if_overdue(&self, now_ms: i64) -> Result<(), StorageError> {
+        let mut state = self.log.lock();
+        if state.is_closed || self.log.is_failed() {
+            return Ok(());
+        }
+
+        let end_offset = self.log.log_end_offset();
+        let is_overdue = self.log.segments.active().should_roll(
+            &mut state.appender,
+            &self.log.config.load(),
+            /* bytes */ 0,
+            end_offset,
+            /* max_timestamp */ now_ms,
+            now_ms,
+        )?;
+        if is_overdue {
+            self.roll(&mut state, end_offset, now_ms)
+                .map_err(|error| self.log.failed(error))?;
+        }
+        Ok(())
+    }
+
     /// Starts a new segment at `base_offset`, unless the active one starts there or later, or the log is closed.
     pub(crate) fn begin_segment(&self, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let mut state = self.log.lock();
