@@ -147,10 +147,9 @@ impl ListenerSecurity {
     ) -> Result<Self, SettingError> {
         let protocol = listener.protocol;
         let own = listener.own_settings(layers)?;
-        if protocol != SecurityProtocol::Plaintext {
-            // This fails if the setting names a Java plugin, which Klamm cannot load.
-            klamm_login::built_in_class(&own, "principal.builder.class")?;
-        }
+        // This fails if the setting names a Java plugin, which Klamm cannot load. Kafka also uses the plugin on
+        // PLAINTEXT listeners, where it can name clients by their addresses.
+        klamm_login::built_in_class(&own, "principal.builder.class")?;
 
         let tls = (listener.listens && protocol.has_tls())
             .then(|| ListenerTls::new(listener.settings(layers, /* mechanism */ None)));

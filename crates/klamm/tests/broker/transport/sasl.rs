@@ -144,6 +144,9 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
     for (settings, reason) in cases {
         assert_does_not_start(site.single_node("SASL_SSL", settings), reason);
     }
+
+    let plaintext = site.single_node("PLAINTEXT", "principal.builder.class=my.Addresses");
+    assert_does_not_start(plaintext, "the Java plugin my.Addresses");
 }
 
 #[test]
