@@ -48,7 +48,7 @@ pub fn encode(producer_entries: Vec<ProducerEntry>) -> Vec<u8> {
 
 /// Returns the entries of a snapshot file, once its CRC is checked.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, SnapshotError> {
-    let mut reader = Reader::new(bytes);
+    let mut reader = Reader::stored(bytes);
     let version = reader.i16()?;
     if version != VERSION {
         return Err(SnapshotError::Version(version));
@@ -63,4 +63,16 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, SnapshotError> {
         });
     }
     Ok(snapshot.producer_entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_may_have_more_producers_than_a_request_has_elements() {
+        let count = klamm_protocol::REQUEST_ELEMENTS_MAX + 1;
+        let bytes = encode(vec![ProducerEntry::default(); count]);
+        assert_eq!(decode(&bytes).unwrap().len(), count);
+    }
 }
