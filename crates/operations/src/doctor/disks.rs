@@ -26,6 +26,8 @@ const DAY_MS: i64 = 24 * HOUR_MS;
 const CLOCK_DIFFERENCE_SECONDS_MAX: i64 = 60;
 /// A node that has just started has seen too little of its disk for a forecast.
 const GROWTH_MS_MIN: i64 = 10 * 60_000;
+/// Deleting a topic's records is not advised if it has less than one part in this many of the used space.
+const NOTABLE_SHARE: u64 = 100;
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
@@ -79,13 +81,13 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                     now_ms() - patient.now_ms,
                 )
             });
-            let remembered = remembered
-                .iter()
-                .find(|disk| disk.path == directory.path && disk.growth_ms >= GROWTH_MS_MIN);
+            let reported = remembered.iter().find(|disk| disk.path == directory.path);
+            let remembered = reported.filter(|disk| disk.growth_ms >= GROWTH_MS_MIN);
             let (growth_bytes, growth_ms) = sampled
                 .or(remembered.map(|disk| (disk.growth_bytes, disk.growth_ms)))
                 .unwrap_or_default();
             let disk = Disk {
+                state: reported.map(|disk| disk.state.clone()).unwrap_or_default(),
                 total_bytes,
                 usable_bytes,
                 growth_bytes,
@@ -103,7 +105,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 let compacted = compacted_topics(patient, directory).await;
                 report
                     .findings
-                    .push(advise_retention(finding, directory, &compacted));
+                    .push(advise_deletion(finding, directory, &disk, &compacted));
             }
         }
     }
@@ -265,7 +267,10 @@ pub(super) fn judge_disk(
         };
 
     let free = shown_bytes(disk.usable_bytes);
-    let consequence = "Writes fail once the disk is full.";
+    let consequence = match disk.state.as_str() {
+        "nearly-full" | "full" => "The broker already rejects producers' writes.",
+        _ => "Writes fail once the disk is full.",
+    };
     let finding = match full_in_ms {
         Some(ms) => {
             let left = shown_duration(ms);
@@ -318,15 +323,29 @@ async fn compacted_topics(patient: &Patient<'_>, directory: &LogDir) -> BTreeSet
         .collect()
 }
 
-/// Adds the advice to keep less of the directory's largest topic.
-pub(super) fn advise_retention(
-    finding: Finding,
+/// Adds what takes the directory's space, and the advice to keep less of a topic if that would help.
+pub(super) fn advise_deletion(
+    mut finding: Finding,
     directory: &LogDir,
+    disk: &Disk,
     compacted: &BTreeSet<String>,
 ) -> Finding {
-    let mut topics = BTreeMap::<&str, i64>::new();
+    let mut topics = BTreeMap::<&str, u64>::new();
     for replica in &directory.replicas {
-        *topics.entry(&replica.partition.topic).or_default() += replica.size_bytes;
+        *topics.entry(&replica.partition.topic).or_default() += replica.size_bytes.unsigned_abs();
+    }
+    let mut topics = Vec::from_iter(topics);
+    topics.sort_by_key(|(_, bytes)| Reverse(*bytes));
+
+    let used_bytes = disk.total_bytes.saturating_sub(disk.usable_bytes);
+    let replica_bytes = topics.iter().map(|(_, bytes)| bytes).sum();
+    let other_bytes = used_bytes.saturating_sub(replica_bytes);
+    if other_bytes > replica_bytes {
+        finding = finding.step(format!(
+            "or remove other files from that disk: they use {}, and this directory's replicas only {}",
+            shown_bytes(other_bytes),
+            shown_bytes(replica_bytes)
+        ));
     }
 
     // Retention would delete the state of services and stream applications, or the records that a scheduler has yet to
@@ -337,17 +356,19 @@ pub(super) fn advise_retention(
             || name.ends_with("-changelog")
             || compacted.contains(name)
     };
-    // Unlike `max_by_key`, this takes the first of equally large topics.
-    let largest = topics
-        .into_iter()
-        .filter(|(name, _)| !holds_state(name))
-        .min_by_key(|(_, bytes)| Reverse(*bytes));
+    topics.retain(|(_, bytes)| *bytes >= used_bytes / NOTABLE_SHARE);
+    if let Some((topic, bytes)) = topics.first().filter(|(name, _)| holds_state(name)) {
+        finding = finding.step(format!(
+            "or check why {topic} has grown to {}; it holds state, so do not shorten its retention",
+            shown_bytes(*bytes)
+        ));
+    }
 
-    match largest {
+    match topics.iter().find(|(name, _)| !holds_state(name)) {
         Some((topic, bytes)) => finding
             .step(format!(
-                "or shorten the retention of {topic}, the largest topic on that disk ({}):",
-                shown_bytes(bytes.unsigned_abs())
+                "or shorten the retention of {topic}, which uses {} on that disk; only whole segments are freed:",
+                shown_bytes(*bytes)
             ))
             .run(format!(
                 "klamm config set {} retention.ms=DURATION",

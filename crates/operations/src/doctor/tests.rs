@@ -194,9 +194,18 @@ fn a_disk_is_reported_by_its_room_and_by_its_growth() {
         filling.what,
         "The disk under /d of broker 1 will be full in 2d, at 1970-01-03T00:00Z"
     );
-    let advised =
-        disks::advise_retention(filling, &directory, &["connect-configs".to_owned()].into());
-    assert!(advised.mend.last().unwrap().contains("--topic large"));
+    let advice = |total_bytes| {
+        let disk = Disk {
+            total_bytes,
+            ..Disk::default()
+        };
+        let compacted = ["connect-configs".to_owned()].into();
+        let advised = disks::advise_deletion(filling.clone(), &directory, &disk, &compacted);
+        let parts = ["other files", "why connect-configs", "--topic large"];
+        parts.map(|part| advised.mend.iter().any(|step| step.contains(part)))
+    };
+    assert_eq!(advice(110), [false, true, true]);
+    assert_eq!(advice(100_000), [true, false, false]);
     assert_eq!(
         [judge(500, 250), judge(500, 5000), judge(10, 0)].map(|it| it.unwrap().severity.name()),
         ["warning", "critical", "critical"]
