@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
-use klamm_log::{Log, LogConfig, LogDirs, flush_together, sync_records};
+use klamm_log::{Log, LogConfig, LogDirs, flush_together, sync_records, verify};
 
 use crate::support::dirs::{append, create, formatted, load, open, partition};
 use crate::support::values;
@@ -54,6 +54,25 @@ fn few_and_many_new_logs_keep_their_records_in_a_power_loss() {
             assert!(logs.iter().all(|log| log.durable_offset() == 3));
             assert_all_survive_a_power_loss(&disk, dirs, count);
         }
+    }
+}
+
+#[test]
+fn a_power_loss_after_retention_leaves_no_torn_snapshot() {
+    for seed in 0..20 {
+        let disk = SimulatedDisk::seeded(seed);
+        let (dirs, logs) = written(&disk, 1);
+        assert!(sync_records(&logs).iter().all(Result::is_ok));
+        logs[0].advance_high_watermark(3);
+        assert!(logs[0].retention().advance_log_start(2));
+        assert_eq!(logs[0].retention().delete_old_segments(0).unwrap().count, 2);
+        let folder = logs[0].dir();
+
+        drop((dirs, logs));
+        disk.restart(Crash::Power);
+        let dirs = open(&disk, &["/a"]).unwrap();
+        load(&dirs, 1);
+        assert_eq!(verify(&disk, &folder).unwrap(), [], "seed {seed}");
     }
 }
 

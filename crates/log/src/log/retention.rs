@@ -227,10 +227,9 @@ impl LogRetention<'_> {
         let (deleted, kept) = segments.split_at(count);
         let bytes = deleted.iter().map(|segment| segment.size()).sum();
         if count > 0 {
-            // This snapshot is about to be all that is known of the deleted records' producers.
-            if state.producers.len() > 0 {
-                snapshots::sync(&self.log.home, kept[0].base_offset())?;
-            }
+            // This snapshot is about to be all that is known of the deleted records' producers. Even an empty
+            // one is synced, because no recovery can write it again once the segments before it are gone.
+            snapshots::sync(&self.log.home, kept[0].base_offset())?;
             // The log start moves before the segments go, so a fetch of their offsets is out of
             // range and not an error of the disk.
             if !stay_remote {
