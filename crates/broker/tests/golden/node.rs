@@ -1,6 +1,7 @@
 //! A node in this process, with the settings that flows name.
 
 use klamm_harness::in_process::{Node, PLAINTEXT};
+use klamm_log::disk::simulated::SimulatedDisk;
 use serde_json::json;
 
 use crate::golden::connection::Connection;
@@ -12,7 +13,7 @@ pub(crate) const SASL: &str = "SASL_PLAINTEXT";
 /// The controller's listener on which clients log in, with the settings `tokens`.
 pub(crate) const QUORUM: &str = "QUORUM";
 
-const ALL: &str = "auto.create.topics.enable=false group.initial.rebalance.delay.ms=0 \
+const ALL: &str = "log.dirs=/data auto.create.topics.enable=false group.initial.rebalance.delay.ms=0 \
     offsets.topic.replication.factor=1 transaction.state.log.replication.factor=1 \
     transaction.state.log.min.isr=1 share.coordinator.state.topic.replication.factor=1 \
     share.coordinator.state.topic.min.isr=1";
@@ -28,8 +29,10 @@ const SYNC: &str = "group.consumer.assignment.interval.ms=0 group.share.assignme
     group.consumer.regex.refresh.interval.ms=10000 offsets.topic.num.partitions=4 \
     transaction.state.log.num.partitions=4 share.coordinator.state.topic.num.partitions=4";
 const DEFAULT: &str = "offsets.topic.num.partitions=4";
+/// These flows were recorded within one assignment interval. A longer one keeps a busy machine within it too.
 const SMALL: &str = "group.max.size=2 group.consumer.max.size=2 group.share.max.size=2 \
-    group.streams.max.size=2 group.consumer.migration.policy=disabled";
+    group.streams.max.size=2 group.consumer.migration.policy=disabled \
+    group.consumer.assignment.interval.ms=600000 group.consumer.max.assignment.interval.ms=600000";
 const TWO_PHASE: &str =
     "unstable.api.versions.enable=true transaction.two.phase.commit.enable=true";
 
@@ -58,9 +61,12 @@ fn settings(name: &str) -> String {
 }
 
 /// Starts a node with the settings that a flow calls `broker NAME`.
+///
+/// The disk is simulated. Most answers wait for a sync, which on a busy disk can outlast the timeouts in a flow.
 pub(crate) fn start(name: &str, layouts: &Layouts) -> Node {
     let settings = settings(name);
-    let mut node = Node::in_temporary_folder(&Vec::from_iter(settings.split_whitespace()));
+    let settings = Vec::from_iter(settings.split_whitespace());
+    let mut node = Node::on_disk(&SimulatedDisk::seeded(1), &settings);
     node.workers = 2;
     node.start();
 
