@@ -1,11 +1,15 @@
 //! HTTP requests that an ordinary client would not send.
 
+use std::io::ErrorKind;
+
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// A server ends a stalled request after a while. If each waited for the previous one's response, a busy machine
 /// would never have enough of them at once.
 const REQUESTS_AT_ONCE: usize = 32;
+
+const CONTINUE: &str = "HTTP/1.1 100 Continue\r\n\r\n";
 
 /// Starts requests that never send their body, until the server responds with 429. Returns the open connections.
 ///
@@ -32,13 +36,16 @@ pub async fn stall_until_rejected(
 
         let mut is_rejected = false;
         for mut socket in sockets {
-            let mut status = [0; 12];
-            socket.read_exact(&mut status).await.unwrap();
-            match str::from_utf8(&status) {
-                Ok("HTTP/1.1 100") => stalled.push(socket),
-                Ok("HTTP/1.1 429") => is_rejected = true,
+            let mut response = [0; CONTINUE.len()];
+            socket.read_exact(&mut response).await.unwrap();
+            match str::from_utf8(&response) {
+                Ok(CONTINUE) => stalled.push(socket),
+                Ok(other) if other.starts_with("HTTP/1.1 429") => is_rejected = true,
                 other => panic!("{address} responded with {other:?}"),
             }
+        }
+        if stalled.len() > accepted_max {
+            stalled.retain(is_still_stalled);
         }
         assert!(
             stalled.len() <= accepted_max,
@@ -49,4 +56,11 @@ pub async fn stall_until_rejected(
             return stalled;
         }
     }
+}
+
+/// Whether the server has neither responded to the request nor closed its connection.
+fn is_still_stalled(socket: &TcpStream) -> bool {
+    socket
+        .try_read(&mut [0])
+        .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }

@@ -143,10 +143,14 @@ fn create_acls(cluster: &Cluster, numbers: Range<u32>) {
     let request = CreateAclsRequest {
         creations: creations.collect(),
     };
-    let results = ask_leader(cluster, &request, 3).results;
-    let failed = results
-        .iter()
-        .find(|result| result.error_code != ErrorCode::NONE);
+
+    // A busy machine can still cause an election. Creating an ACL again changes nothing.
+    let failed = cluster.until("a controller decides", || {
+        let mut results = ask_leader(cluster, &request, 3).results.into_iter();
+        let failed = results.find(|result| result.error_code != ErrorCode::NONE);
+        let error_code = failed.as_ref().map(|result| result.error_code);
+        (error_code != Some(ErrorCode::NOT_CONTROLLER)).then_some(failed)
+    });
     assert_eq!(failed, None);
 }
 
