@@ -55,8 +55,14 @@ const fn with(name: &'static str, clients: Clients, about: &'static str) -> Vari
     }
 }
 
-const VARIANTS: [Variant; 13] = [
+const VARIANTS: [Variant; 14] = [
     PLAIN,
+    Variant {
+        name: "2000-into-9600",
+        about: "the same with 9,600 partitions",
+        partitions: 100 * PARTITIONS,
+        ..PLAIN
+    },
     slow("500-into-6", 6),
     slow("500-into-960", 960),
     Variant {
