@@ -317,8 +317,8 @@ fn a_voter_keeps_the_last_copy_from_a_majority_that_was_reformatted() {
             new_disk(&cluster, id, InitialControllers::Configured);
         }
         cluster.start_all(&[1, 2]);
-        // A node does not follow a leader of an earlier epoch, and so would not compare its log.
-        while in_step(&cluster).leader_epoch < former.leader_epoch {
+        // A node follows no second leader of an epoch, and so would not compare its log.
+        while in_step(&cluster).leader_epoch <= former.leader_epoch {
             let leader = elected(&cluster);
             cluster.kill(leader);
             cluster.start_all(&[leader]);
