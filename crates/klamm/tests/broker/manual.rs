@@ -10,9 +10,6 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::binary::isolated;
 
-/// Only a script that hangs uses this up. A page can have dozens of commands, each with a login in a debug build.
-const SCRIPT_PATIENCE: Duration = Duration::from_secs(600);
-
 /// Returns the blocks of a page of the manual that are in this language.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
     let text =
@@ -37,7 +34,7 @@ pub(super) fn bash(script: &str, folder: &Path) -> String {
     );
     bash.stdout(printed.try_clone().unwrap()).stderr(printed);
     let mut bash = Process::spawn(&mut bash).unwrap();
-    let status = bash.wait_at_most(SCRIPT_PATIENCE).unwrap();
+    let status = bash.wait_at_most(Duration::from_secs(180)).unwrap();
 
     // The group is gone already if the script left nothing running.
     let _ = kill_process_group(Pid::from_child(&bash), Signal::KILL);
