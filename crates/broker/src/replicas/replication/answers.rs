@@ -45,13 +45,13 @@ pub(super) struct FollowedPartition {
     /// Answers in a row that were errors.
     pub(super) failures: u32,
     /// The offset below which the records must be durable before a fetch acknowledges them. It is set when the
-    /// replica first catches up, and is 0 unless the replica replaces another one.
+    /// replica first catches up, and is 0 unless a reassignment adds the replica.
     pub(super) required_durable_offset: Option<i64>,
 }
 
 impl FollowedPartition {
-    /// Has a replica that replaces another one sync what it has copied. Its next fetch puts it into the ISR, and
-    /// the old replica is then deleted. A reassignment that only adds replicas deletes nothing, and does not wait.
+    /// Has a replica that a reassignment adds sync what it has copied. Its next fetch puts it into the ISR, and
+    /// the replicas that it replaces are then deleted.
     ///
     /// It syncs only once, because a follower that waits for its disk before each fetch may never reach the
     /// high watermark of a busy leader.
@@ -62,10 +62,7 @@ impl FollowedPartition {
             let topic = image.topics.by_id(partition.topic_id());
             let state = topic.and_then(|topic| topic.partition(partition.index()));
             let node_id = replicas.node().node_id();
-            let is_replacement = state.is_some_and(|state| {
-                state.adding_replicas.contains(&node_id) && !state.removing_replicas.is_empty()
-            });
-            if is_replacement {
+            if state.is_some_and(|state| state.adding_replicas.contains(&node_id)) {
                 partition.log().log_end_offset()
             } else {
                 0
